@@ -19,6 +19,7 @@ export const summary = {
   'Stream {0:text} has dead letters': '消息流 {0} 有死信',
   'An instance of {0:text} on {1:text} was stopped for its disk use': '{0} 在 {1} 上的实例因磁盘占用过多被停止',
   'Services on {0:text} are not isolated': '{0} 上的服务未隔离',
+  '{0:text} does not filter the connections between projects': '{0} 没有过滤项目之间的连接',
   'Services on {0:text} may have read the cluster secret': '{0} 上的服务可能已读取集群密钥',
   'Instances of {0:text} keep restarting': '{0} 的实例反复重启',
   'ZooKeeper clients cannot find {0:text}': 'ZooKeeper 客户端找不到 {0}',
@@ -82,6 +83,8 @@ export const cause = {
   'The node was briefly unreachable {0} times in a row.': '该节点已连续 {0} 次短暂不可达。',
   'The server runs late most of the time. It has extended its timeouts, so it detects failures more slowly.':
     '服务器持续处理不及时，已自动延长超时时间，因此故障检测会变慢。',
+  'The service {0:text} can connect directly to the instances of other projects, although a project is isolated: {1:text}.':
+    '虽然有项目已隔离，服务 {0} 仍可直接连接其他项目的实例：{1}。',
   'The node\'s keys and the secrets of all services are readable by {0:text}: {1:text}.': '{0} 可以读取该节点的密钥和所有服务的密钥：{1}。',
   'An earlier version of Flotilla did not isolate some releases on this node. Their instances could read the node\'s keys and the secrets of all services.':
     'Flotilla 的旧版本未隔离该节点上的部分服务，其实例可以读取该节点的密钥和所有服务的密钥。',
@@ -180,6 +183,8 @@ export const step = {
   'Consume or purge its messages, or raise its limit.': '消费或清空其中的消息，或调高其上限。',
   'Check that the consumer is running, or add instances.': '确认消费者正在运行，或增加实例。',
   'Run "flotilla queue dead {0:text}", and then replay or purge the messages.': '运行“flotilla queue dead {0}”，然后重放或清空这些消息。',
+  'Install nftables, start the server as root, and remove "user" from the service file. See "Isolated projects" in docs/guides/networking.md.':
+    '请安装 nftables，以 root 身份启动服务器，并从服务文件中删除 "user"。参见 docs/guides/networking.md 的 "Isolated projects"。',
   'Rotate the cluster secret: see "Exposed secrets" in docs/guides/deployments.md. If you trust all services, delete {0:text} on that machine instead.':
     '轮换集群密钥，参见部署指南 docs/guides/deployments.md 的“Exposed secrets”一节。如果信任所有服务，也可以在该机器上删除 {0}。',
   'Run "flotilla why {0:text}".': '运行“flotilla why {0}”。',

@@ -89,7 +89,7 @@ export const term = {
   'deployments': '部署',
   'dropped telemetry': '被丢弃遥测数据',
   'evictions': '驱逐',
-  'the addresses of containers': '容器地址',
+  'the network of instances': '实例网络',
   'the service network': '服务网络',
   'local backup': '本地备份',
   'log storage': '日志存储',

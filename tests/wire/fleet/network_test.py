@@ -8,6 +8,7 @@ import contextlib
 import json
 import os
 import pathlib
+import pwd
 import re
 import shutil
 import signal
@@ -16,6 +17,7 @@ import subprocess
 import sys
 import threading
 import time
+from typing import Any
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / "lib"))
 import images  # noqa: E402
@@ -47,6 +49,8 @@ UDP_PROBE = r"""perl -e 'alarm 1; socket S, 2, 2, 0; send S, "?", 0, pack "Sna4x
 UDP_MIRROR = r"""perl -e 'socket S, 2, 2, 0; bind S, pack "Snx12", 2, 5301; send S, join(".", unpack "x4C4", $from) . " $_", 0, $from while $from = recv S, $_, 65000, 0'"""
 UDP_SIZES = r"""perl -e 'alarm shift; for $size (@ARGV) { socket S, 2, 2, 0; send S, "x" x $size, 0, pack "Sna4x8", 2, 5301, scalar gethostbyname "store";
     recv S, $_, 65000, 0; print tr/x//, " " }'"""
+# Connects to the host and port in its arguments, and requests a page after a line of input.
+OPEN_THEN_GET = r"""bash -c 'exec 3<>/dev/tcp/$0/$1 && echo open && read && printf "GET / HTTP/1.0\r\n\r\n" >&3 && cat <&3'"""
 # As `flotilla upgrade` starts the next server: with the rights that the old one has kept.
 WITHOUT_ROOT = ["setpriv", f"--reuid={OWNER}", f"--regid={OWNER}", "--clear-groups", "--pdeathsig=KILL"]
 cluster = image = None
@@ -278,6 +282,104 @@ def all_ports_are_open_within_a_project_only():
     check("on n2: cannot set up the VXLAN link" in first.on(machines.PROGRAM, "deploy", path, expected=1), "deploy does not name the cause")
     second.on("ip", "link", "del", "rival")
     remove("late", "later")
+    nothing_is_left()
+
+
+def deploy_page(project: str, name: str, node: int, is_container: bool = False, **file: Any) -> None:
+    """The service responds with PROJECT/NAME. A process does so on a second port too."""
+    serve = f"echo {project}/{name} >/tmp/index.html; "
+    if not is_container:
+        serve += 'busybox httpd -f -p "$PORT_ADMIN" -h /tmp & '
+        file = {"private_tmp": True, "ports": ["admin"], **file}
+    deploy(name, node, is_container, project=project, run=serve + 'exec busybox httpd -f -p "$PORT" -h /tmp', port=80, **file)
+
+
+def exec_command(service: str, script: str) -> list[str]:
+    return [str(machines.PROGRAM), "exec", f"/{service}", "--", "sh", "-c", script]
+
+
+def expect_pages(caller: str, wanted: dict[str, str]) -> None:
+    """Waits until the arguments of wget, which are the keys, return these pages. A call that must fail has the page ""."""
+    script = "; ".join(f'echo "=$(timeout 5 busybox wget -qO- {arguments} 2>/dev/null)"' for arguments in wanted)
+    wrong: list[tuple[str, str]] = []
+
+    def is_as_wanted() -> bool:
+        lines = cluster.all[0].on(*exec_command(caller, script), expected=None).splitlines()
+        wrong[:] = [(call, line) for (call, page), line in zip(wanted.items(), lines + [""] * len(wanted)) if line != f"={page}"]
+        return not wrong
+    try:
+        wait_until(caller, is_as_wanted, 60, 0.1)
+    except rig.Failure as failure:
+        raise rig.Failure(f"the calls of {caller} returned {wrong}") from failure
+
+
+def an_isolated_project_and_the_others_reach_only_their_own_services() -> None:
+    places = {"p1": (1, False), "p2": (2, False), "c1": (1, True), "c2": (2, True)}
+    first = cluster.all[0]
+    resolvers = [machine.spawn(sys.executable, "-c", NAME_SERVER) for machine in cluster.all[:2]]
+    for name, place in places.items():
+        deploy_page("shop", name, *place, aliases=[f"{name}-of-shop"], **({"publish": ["18080:80"]} if name == "c2" else {}))
+    release = f"! busybox wget -qO- http://{ready('p1')[0]['address']}/"
+    for name, place in places.items():
+        deploy_page("stage", name, *place, isolated=True, aliases=[f"{name}-of-stage"], **({"release": release} if name == "p2" else {}))
+    services = {name if project == "shop" else f"stage-{name}": (project, name) for project in ("shop", "stage") for name in places}
+    running = {service: ready(service)[0] for service in services}
+    admin = {service: first.on(*exec_command(service, "echo $PORT_ADMIN")).strip() for service in ("p1", "p2", "stage-p1", "stage-p2")}
+    for caller, (own, own_name) in services.items():
+        wanted = {"http://10.0.0.2:18080/": "shop/c2"}
+        for callee, (project, name) in services.items():
+            page = f"{project}/{name}" if project == own else ""
+            host, port = running[callee]["address"].split(":")
+            addresses = [f"{host}:{port}", f"{name}-of-{project}", *([name] if project == own else []), *([callee] if project == "stage" else [])]
+            if places[name][1]:
+                addresses += [f"10.213.{int(port) // 256}.{int(port) % 256}", running[callee]["id"]]
+            else:
+                addresses += [f"{host}:{admin[callee]}", *([f"127.0.0.1:{admin[callee]}"] if name == own_name else [])]
+            wanted |= {f"http://{address}/": page for address in addresses}
+            if not places[own_name][1] and (project == "stage" or own == "shop"):
+                wanted[f"--header 'X-Service: {callee}' http://127.0.0.1:8080/"] = page
+        expect_pages(caller, wanted)
+    for caller, hidden in ("p1", "stage"), ("stage-p1", "shop"):
+        hosts = first.on(*exec_command(caller, "cat /etc/hosts"))
+        check(hidden not in hosts.partition("# Services")[2], hosts)
+    for resolver in resolvers:
+        resolver.kill()
+        resolver.wait()
+    remove(*services)
+    nothing_is_left()
+
+
+def a_call_across_isolation_requires_needs_and_a_current_offer() -> None:
+    first = cluster.all[0]
+    resolver = first.spawn(sys.executable, "-c", NAME_SERVER)
+    deploy_page("shop", "mail", 2, protocol="http", isolated=True, offer=["service to *"])
+    callers: dict[str, dict[str, Any]] = {"unfiltered": {"user": pwd.getpwuid(OWNER).pw_name}, "plain": {}, "process": {"project": "stage", "isolated": True},
+                                          "container": {"project": "stage", "isolated": True}}
+    for name, keys in callers.items():
+        deploy(name, 1, name == "container", run="exec sleep 987", listen="none", needs=["mail"], **keys)
+    deploy_page("stage", "needless", 1, isolated=True)
+    address = ready("mail")[0]["address"]
+
+    def expect_mail(page: str) -> None:
+        for name in callers:
+            calls = ["http://mail/", "$MAIL_URL/", "http://$MAIL_HOST:$MAIL_PORT/", *([f"http://{address}/"] if name != "unfiltered" else []),
+                     *(["--header 'Host: mail' http://127.0.0.1:8080/"] if name != "container" else [])]
+            expect_pages(name, dict.fromkeys(calls, page))
+    expect_mail("shop/mail")
+    expect_pages("needless", {"http://needless/": "stage/needless", "http://mail/": "", f"http://{address}/": "", "--header 'Host: mail' http://127.0.0.1:8080/": ""})
+
+    # The release that withdraws the offer never becomes ready, so the instance keeps running.
+    with subprocess.Popen(["nsenter", "-t", str(first.holder.pid), "-n", *exec_command("process", f"{OPEN_THEN_GET} {address.replace(':', ' ')}")],
+                          stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True) as client:
+        check(client.stdout is not None and client.stdout.readline() == "open\n", "the connection is not open")
+        deploy_page("shop", "mail", 2, protocol="http", isolated=True, health={"ready": {"run": "false"}})
+        expect_mail("")
+        check("shop/mail" not in client.communicate("\n", timeout=60)[0], "an open connection outlasts the offer")
+    check(first.on("curl", "-sS", f"http://{address}/") == "shop/mail\n", "the instance has stopped")
+    wait_until("the node reports the service", lambda: b"The service unfiltered can connect" in first.request("GET", "/v1/flotilla/problems").body, 60, 0.2)
+    resolver.kill()
+    resolver.wait()
+    remove("mail", "needless", *callers)
     nothing_is_left()
 
 
@@ -564,6 +666,7 @@ def a_router_that_rejects_the_plan_is_replaced_despite_its_connections():
 
 
 CASES = [containers_reach_services_by_name_on_any_node, all_ports_are_open_within_a_project_only,
+         an_isolated_project_and_the_others_reach_only_their_own_services, a_call_across_isolation_requires_needs_and_a_current_offer,
          instances_are_reachable_while_they_start_and_without_their_server,
          a_published_port_shows_the_client_and_a_release_waits_for_the_rules,
          a_container_reaches_the_outside_and_only_the_listeners_that_it_needs,

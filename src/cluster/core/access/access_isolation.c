@@ -61,6 +61,13 @@ bool access_isolation_denies(const struct access_holder *who, const struct acces
             !access_needs_allow_isolated(who->service, who->needs, wanted));
 }
 
+bool access_isolation_denies_call(const struct access_holder *who, struct bytes service)
+{
+    return who != NULL && who->service.len > 0 &&
+           is_out_of_reach(who, access_find_member(access_members_known_to(who), service),
+                           ACCESS_READ);
+}
+
 bool access_isolation_hides_configuration(const struct access_holder *who,
                                           const struct access_rule *wanted)
 {

@@ -15,6 +15,8 @@ static inline bool access_is_isolated(const struct access_holder *who)
  * separated service. A separated service can only be read, and only if the caller's needs name it
  * and it is offered to the caller's project. */
 bool access_isolation_denies(const struct access_holder *who, const struct access_rule *wanted);
+/* True if the caller may not call the service with this cluster-wide name. */
+bool access_isolation_denies_call(const struct access_holder *who, struct bytes service);
 /* True if the caller is isolated and may not read this key or znode of the shared configuration.
  * Spring clients read such names unasked and fail on a denial, so frontends report them as
  * missing. */

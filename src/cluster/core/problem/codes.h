@@ -198,6 +198,12 @@
       "Services on {subject} are not isolated",                                                    \
       "The node's keys and the secrets of all services are readable by {services}: {detail}.",     \
       "{advice}.")                                                                                 \
+    X(PROBLEM_PROJECTS_NOT_SEPARATED, "projects_not_separated", NODE, WARNING, 10, IS_LOCAL,       \
+      "{subject} does not filter the connections between projects",                                \
+      "The service {service} can connect directly to the instances of other projects, although "   \
+      "a project is isolated: {detail}.",                                                          \
+      "Install nftables, start the server as root, and remove \"user\" from the service file. "    \
+      "See \"Isolated projects\" in docs/guides/networking.md.")                                   \
     X(PROBLEM_SECRET_EXPOSED, "secret_exposed", NODE, WARNING, 0, IS_LOCAL,                        \
       "Services on {subject} may have read the cluster secret",                                    \
       "An earlier version of Flotilla did not isolate some releases on this node. Their "          \

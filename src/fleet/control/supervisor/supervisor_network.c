@@ -400,7 +400,7 @@ uint32_t supervised_hosts_file_id(const struct supervised_instance *it)
     const bool has_names = it->memo.has_own_call_ports && it->lifecycle.manifest != NULL &&
                            !manifest_is_container(&it->manifest) && !it->manifest.site.given &&
                            spawner_can_mount(s->deps.spawner) && s->network->has_nft;
-    return has_names ? netplan_hosts_file_id(it->manifest.project) : 0;
+    return has_names ? netplan_hosts_file_id(it->manifest.project, it->manifest.isolated) : 0;
 }
 
 bool supervised_network_prepare(struct supervised_instance *it, size_t listed)
@@ -413,8 +413,9 @@ bool supervised_network_prepare(struct supervised_instance *it, size_t listed)
         network->has_nft = router_has_nft();
     }
     const bool is_guarded = perimeter_is_required(network->perimeter);
-    bool needs_router =
-        is_container || is_guarded || network->planned == 0 || supervised_hosts_file_id(it) != 0;
+    bool needs_router = is_container || is_guarded || network->planned == 0 ||
+                        it->manifest.isolated || network->has_separated_services ||
+                        supervised_hosts_file_id(it) != 0;
     enum err err = allocate_stable_ports(it, &needs_router, &note);
     if (err == ERR_OK && needs_router && it->awaited_plan == 0) {
         err = is_container ? allocate_container_ports(it, listed, &note) : ERR_OK;

@@ -5,7 +5,7 @@
 #include "backends/backends.h"
 #include "netplan/netplan.h"
 #include "resolver/resolver.h"
-#include "service_names/service_names.h"
+#include "service_names/service_separation.h"
 #include "supervisor/supervisor_priv.h"
 
 /* The node label with the HOST:PORT of the node's overlay link (ADR 0133). It is also the name of
@@ -53,9 +53,10 @@ struct supervisor_network {
     struct resolved_host *hosts; /* NETWORK_HOSTS_MAX of them; allocated with `resolver` */
     bool has_unknown_address; /* true if the last plan omits an instance whose address is unknown */
 
-    bool has_perimeter;        /* true if the node has a firewall or a tunnel */
-    bool has_nft;              /* as of the last start of an instance */
-    bool has_sleeping_service; /* true if the last plan has a port that would wake its service */
+    bool has_perimeter;          /* true if the node has a firewall or a tunnel */
+    bool has_nft;                /* as of the last start of an instance */
+    bool has_separated_services; /* in the cluster, as of the last plan */
+    bool has_sleeping_service;   /* true if the last plan has a port that would wake its service */
     /* as of the last plan, one bit for each slot of another node's container */
     uint8_t foreign_slots[(UINT16_MAX + 1) / 8];
     struct problem_source problem_source;
@@ -110,6 +111,8 @@ struct network_plan_builder {
     uint32_t addresses[2 * FLEET_SERVICES_MAX]; /* the virtual addresses that are taken */
     size_t address_count;
     struct netplan_projects projects;
+    struct arena members; /* memory for `separation` */
+    struct separation separation;
     struct buf written; /* array of uint32_t: the users and hosts files that have an entry */
     uint8_t own_slots[(UINT16_MAX + 1) / 8];
     struct netplan_endpoint overlay_links[NODE_ID_MAX + 1]; /* by node ID; 0 if unknown */
@@ -117,9 +120,10 @@ struct network_plan_builder {
     /* The service that is being planned: */
     struct arena arena;
     struct manifest manifest;
-    uint16_t call_flags; /* enum netplan_call_flags, for its main port */
-    struct buf backends; /* array of struct service_backend */
-    struct buf ports;    /* array of struct manifest_port */
+    const struct access_member *member; /* NULL if it has none */
+    uint16_t call_flags;                /* enum netplan_call_flags, for its main port */
+    struct buf backends;                /* array of struct service_backend */
+    struct buf ports;                   /* array of struct manifest_port */
     /* for TCP and UDP, the ports that have an entry; all false between services */
     bool is_planned[2][UINT16_MAX + 1];
     struct buf targets;
@@ -134,6 +138,25 @@ static inline bool network_plan_is_this_machine(const struct network_plan_builde
                                                 uint32_t address)
 {
     return address == p->own_address || netplan_is_loopback(address);
+}
+
+/* Reports name only a process's first port. If this is true, the other ports follow that port, so
+ * that all nodes can filter the connections to them. */
+static inline bool network_has_adjacent_ports(const struct manifest *manifest)
+{
+    return manifest->isolated || manifest->offer.count > 0;
+}
+
+static inline bool network_plan_is_isolated(const struct network_plan_builder *p)
+{
+    return p->member != NULL && p->member->is_isolated;
+}
+
+static inline void network_plan_callee(struct network_plan_builder *p, uint32_t address,
+                                       uint16_t port)
+{
+    separation_write_callee(&p->separation, &p->plan, p->member,
+                            (struct netplan_endpoint){address, port});
 }
 
 /* supervisor_network.c */
@@ -191,11 +214,12 @@ void network_plan_write_entry(struct network_plan_builder *p, struct netplan_ent
 /* supervisor_network_instances.c */
 /* Writes the ports, projects and hosts files of this node's instances. */
 void network_plan_own_instances(struct network_plan_builder *p);
-/* Writes the host names of a service's containers on all nodes, and its replaced instances. */
+/* Writes the host names and addresses of a service's instances on all nodes, and its replaced
+ * instances. */
 ERR_CHECKED enum err network_plan_instances_of(struct network_plan_builder *p,
                                                const struct fleet_row *deployment);
-enum err supervisor_list_address_conflicts(struct problem_source *source,
-                                           struct problem_list *found);
+enum err supervisor_list_network_problems(struct problem_source *source,
+                                          struct problem_list *found);
 
 /* supervisor_router.c */
 /* Returns the address of a node's IP address or host name. It is empty while it is unknown. */

@@ -1,4 +1,5 @@
 /* Writes the entries of the plan that concern single instances. See supervisor_network.h. */
+#include "shim/spawner.h"
 #include "supervisor/supervisor_network.h"
 #include "text/text.h"
 #include "text/url.h"
@@ -100,13 +101,21 @@ static void write_entry_once(struct network_plan_builder *p, const struct netpla
     netplan_write_entry(&p->plan, entry);
 }
 
-/* Only a service's own user shows who is calling. */
+/* Only a service's own user shows who is calling. Returns 0 for a process that names its user. */
+static uint32_t user_of_process(const struct supervised_instance *it)
+{
+    const uint32_t user = it->identity.origin.uid;
+    return it->manifest.user.len > 0       ? 0
+           : netplan_is_service_user(user) ? user
+                                           : shim_usual_user_id(bytes_of_str(it->key.name));
+}
+
 static void plan_process(struct network_plan_builder *p, const struct supervised_instance *it)
 {
-    const struct bytes service = bytes_of_str(it->key.name);
-    const uint32_t user = it->identity.origin.uid;
+    const uint32_t user = user_of_process(it);
     struct netplan_entry hosts = {.kind = NETPLAN_HOSTS_FILE,
-                                  .address = supervised_hosts_file_id(it)};
+                                  .address = supervised_hosts_file_id(it),
+                                  .slot = it->manifest.isolated ? NETPLAN_ISOLATED : 0};
     if (!p->is_fifth_level || hosts.address == 0) {
         return;
     }
@@ -114,12 +123,43 @@ static void plan_process(struct network_plan_builder *p, const struct supervised
     netplan_write_project_member(&p->plan, &p->projects, &it->manifest, 0);
     hosts.port = netplan_project_number(&p->projects, it->manifest.project);
     write_entry_once(p, &hosts);
-    if (it->manifest.user.len == 0) {
+    if (user != 0) {
         write_entry_once(p, &(struct netplan_entry){.kind = NETPLAN_CALLER,
-                                                    .address = netplan_is_service_user(user)
-                                                                   ? user
-                                                                   : shim_usual_user_id(service),
-                                                    .name = service});
+                                                    .address = user,
+                                                    .name = bytes_of_str(it->key.name)});
+    }
+}
+
+static bool can_filter_processes(const struct supervisor *s)
+{
+    return spawner_can_mount(s->deps.spawner) && s->network->has_nft;
+}
+
+/* A sidecar calls from the container in `slot`, which is that of its primary. */
+static void plan_caller(struct network_plan_builder *p, const struct supervised_instance *it,
+                        uint16_t slot)
+{
+    if (it->lifecycle.manifest == NULL) {
+        return;
+    }
+    const bool has_user = p->is_fifth_level && !manifest_is_container(&it->manifest) &&
+                          can_filter_processes(p->supervisor);
+    separation_add_caller(&p->separation, &p->plan, &it->manifest,
+                          has_user ? user_of_process(it) : 0, p->is_fifth_level ? slot : 0);
+}
+
+/* These entries precede those from reports, which may be outdated. */
+static void plan_own_callee(struct network_plan_builder *p, const struct supervised_instance *it)
+{
+    p->member = access_find_member(p->separation.members, bytes_of_str(it->key.name));
+    for (size_t i = 0; i < MANIFEST_PORTS_MAX && it->ports[i].number != 0; i++) {
+        network_plan_callee(p, 0, it->ports[i].number);
+    }
+    for (size_t i = 0; i < it->memo.mapped_count; i++) {
+        network_plan_callee(p, 0, it->memo.mapped[i].node_port);
+    }
+    if (it->memo.mapped_count > 0) {
+        network_plan_callee(p, NETPLAN_CONTAINERS | it->memo.mapped[0].node_port, 0);
     }
 }
 
@@ -133,10 +173,15 @@ void network_plan_own_instances(struct network_plan_builder *p)
         if (it->memo.mapped_count > 0) {
             plan_container(p, it);
         }
-        plan_needs(p, it, memo->mapped_count > 0 ? memo->mapped[0].node_port : 0);
+        const uint16_t slot = memo->mapped_count > 0 ? memo->mapped[0].node_port : 0;
+        plan_needs(p, it, slot);
+        plan_caller(p, it, slot);
     }
     MAP_FOREACH (node, &p->supervisor->instances) {
-        plan_process(p, CONTAINER_OF(node, struct supervised_instance, by_key));
+        const struct supervised_instance *it =
+            CONTAINER_OF(node, struct supervised_instance, by_key);
+        plan_process(p, it);
+        plan_own_callee(p, it);
     }
 }
 
@@ -175,15 +220,21 @@ static void write_host_name(struct instance_walk *walk, const struct reported_in
                     ? text_truncate(p->manifest.container.hostname, NETPLAN_NAME_MAX)
                     : supervisor_default_hostname(
                           row->name, inherited.host != 0 ? inherited.host : row->number, text)};
+    struct netplan_entry name = {.kind = NETPLAN_PROJECT_NAME,
+                                 .address = NETPLAN_CONTAINERS | instance->slot,
+                                 .port = NETPLAN_RANK_HOST_NAME,
+                                 .name = entry.name};
+    entry.name.len = network_plan_is_isolated(p) ? 0 : entry.name.len;
     netplan_write_entry(&p->plan, &entry);
     p->has_remote_containers |= !is_near;
+    if (bytes_find(name.name, '.') == name.name.len) {
+        separation_write_name(&p->separation, &p->plan, &p->projects, p->member, name);
+    }
     if (project != 0) {
         /* "shop-db-1" is also a name of the service "db", which outlasts a single instance. */
-        entry.kind = NETPLAN_PROJECT_NAME;
-        entry.address = NETPLAN_CONTAINERS | instance->slot;
-        entry.port = walk->deployment->count > 1 ? NETPLAN_RANK_DECLARED : NETPLAN_RANK_LAST;
-        entry.slot = project;
-        netplan_write_entry(&p->plan, &entry);
+        name.port = walk->deployment->count > 1 ? NETPLAN_RANK_DECLARED : NETPLAN_RANK_LAST;
+        name.slot = project;
+        netplan_write_entry(&p->plan, &name);
     }
 }
 
@@ -202,6 +253,7 @@ static void plan_container_address(struct instance_walk *walk,
             return;
         }
     }
+    network_plan_callee(p, NETPLAN_CONTAINERS | slot, 0);
     if (p->has_callers_by_name && p->manifest.sidecar_of.len == 0) {
         write_host_name(walk, instance);
     }
@@ -236,6 +288,34 @@ static void plan_replaced_instance(struct network_plan_builder *p,
                                                           .targets = buf_bytes(&p->targets)});
 }
 
+/* A report has the first port before the instance starts. */
+static void plan_reported_callee(struct network_plan_builder *p,
+                                 const struct reported_instance *instance)
+{
+    const uint32_t address =
+        network_plan_is_this_machine(p, instance->address) ? 0 : instance->address;
+    const bool has_adjacent =
+        network_has_adjacent_ports(&p->manifest) && !manifest_is_container(&p->manifest);
+    struct bytes ports = instance->report.ports;
+    char host[NODE_HOST_PORT_MAX];
+    uint16_t first = 0;
+    if (text_parse_host_port(instance->report.address, host, sizeof(host), &first) == ERR_OK) {
+        for (uint32_t i = 0; i <= (has_adjacent ? p->manifest.ports.count : 0); i++) {
+            network_plan_callee(p, address, (uint16_t)(first + i));
+        }
+    }
+    for (struct bytes text; text_next_item(&ports, &text);) {
+        struct manifest_port port;
+        if (manifest_parse_port(text, &port) && port.node_port != 0) {
+            network_plan_callee(p, address, port.node_port);
+        }
+    }
+    if (instance->slot != 0) {
+        network_plan_callee(
+            p, netplan_overlay_range((uint8_t)instance->row->instance.node) | instance->slot, 0);
+    }
+}
+
 static enum err plan_reported_instance(void *context, const struct fleet_row *row)
 {
     struct instance_walk *walk = context;
@@ -251,7 +331,8 @@ static enum err plan_reported_instance(void *context, const struct fleet_row *ro
     const bool is_replaced = row->instance.role == FLEET_SERVER &&
                              row->instance.desired == FLEET_HIDDEN &&
                              row->instance.release != walk->deployment->candidate;
-    if (fleet_state_is_final(reported.report.state) || !(is_container || is_replaced)) {
+    if (fleet_state_is_final(reported.report.state) ||
+        !(is_container || is_replaced || p->separation.is_filtered)) {
         return ERR_OK;
     }
     if (walk->loaded != row->instance.release) {
@@ -271,6 +352,9 @@ static enum err plan_reported_instance(void *context, const struct fleet_row *ro
     if (walk->loaded != 0 && is_container) {
         plan_container_address(walk, &instance);
     }
+    if (walk->loaded != 0 && !is_own && instance.address != 0) {
+        plan_reported_callee(p, &instance);
+    }
     if (walk->loaded != 0 && is_replaced) {
         plan_replaced_instance(p, &instance);
     }
@@ -284,11 +368,51 @@ enum err network_plan_instances_of(struct network_plan_builder *p,
     return fleet_each_row(p->txn, FLEET_INSTANCE, deployment->name, plan_reported_instance, &walk);
 }
 
-enum err supervisor_list_address_conflicts(struct problem_source *source,
-                                           struct problem_list *found)
+/* ---- problems -------------------------------------------------------------------------------- */
+
+/* Returns why the node does not filter the connections of a running instance, or "". */
+static const char *explain_missing_filter(const struct supervised_instance *it)
+{
+    const struct supervisor *s = it->supervisor;
+    const bool is_process = !manifest_is_container(&it->manifest);
+    if (is_process && !can_filter_processes(s)) {
+        return "the server was not started as root, or nftables is not installed";
+    }
+    if (is_process && !it->memo.has_own_user) {
+        return "the process does not run as its service's own user";
+    }
+    if (strchr(s->advertised_host, ':') != NULL) {
+        return "the node's address is not an IPv4 address";
+    }
+    return supervisor_plan_failure(s);
+}
+
+/* One instance stands for all, because most causes concern the whole node. */
+static void add_unfiltered_instance_problem(const struct supervisor *s, struct problem_list *found)
+{
+    MAP_FOREACH (node, &s->instances) {
+        const struct supervised_instance *it =
+            CONTAINER_OF(node, struct supervised_instance, by_key);
+        if (it->shim != NULL && it->lifecycle.process < LIFECYCLE_ENDED &&
+            it->lifecycle.manifest != NULL && !it->manifest.site.given &&
+            explain_missing_filter(it)[0] != '\0') {
+            problem_add(found,
+                        &(struct problem){
+                            .code = PROBLEM_PROJECTS_NOT_SEPARATED,
+                            .params = {PROBLEM_STRING("service", it->key.name),
+                                       PROBLEM_STRING("detail", explain_missing_filter(it))}});
+            return;
+        }
+    }
+}
+
+enum err supervisor_list_network_problems(struct problem_source *source, struct problem_list *found)
 {
     const struct supervisor_network *network =
         CONTAINER_OF(source, struct supervisor_network, problem_source);
+    if (network->has_separated_services) {
+        add_unfiltered_instance_problem(network->supervisor, found);
+    }
     MAP_FOREACH (node, &network->supervisor->instances) {
         const struct supervised_instance *it =
             CONTAINER_OF(node, struct supervised_instance, by_key);

@@ -207,6 +207,7 @@ static uint32_t allocate_virtual_address(struct network_plan_builder *p, struct 
         }
         if (i == p->address_count) {
             p->addresses[p->address_count++] = address;
+            network_plan_callee(p, address, 0);
             return address;
         }
     }
@@ -389,7 +390,9 @@ static void plan_release_names(struct network_plan_builder *p, struct bytes name
     const struct manifest *m = &p->manifest;
     const uint16_t project = netplan_project_number(&p->projects, m->project);
     char key[NETPLAN_PROJECT_KEY_MAX];
-    netplan_write_aliases(&p->plan, m, address);
+    if (!network_plan_is_isolated(p)) {
+        netplan_write_aliases(&p->plan, m, address);
+    }
     if (project == 0) {
         return;
     }
@@ -419,8 +422,13 @@ static enum err plan_service_names(struct network_plan_builder *p, const struct 
     }
     TRY(find_backends(p, row->name, true));
     const uint32_t address = allocate_virtual_address(p, row->name);
-    netplan_write_entry(&p->plan, &(struct netplan_entry){
-                                      .kind = NETPLAN_NAME, .address = address, .name = row->name});
+    struct netplan_entry name = {.kind = NETPLAN_NAME, .address = address, .name = row->name};
+    if (!network_plan_is_isolated(p)) {
+        netplan_write_entry(&p->plan, &name);
+    }
+    name.kind = NETPLAN_PROJECT_NAME;
+    name.port = NETPLAN_RANK_SERVICE;
+    separation_write_name(&p->separation, &p->plan, &p->projects, p->member, name);
     plan_virtual_ports(p, row->name, address);
     plan_all_ports(p, address);
     plan_release_names(p, row->name, address, &in_project);
@@ -434,10 +442,12 @@ static enum err plan_service(void *context, const struct fleet_row *row)
 {
     struct network_plan_builder *p = context;
     const size_t before = p->plan.to->len;
+    p->member = access_find_member(p->separation.members, row->name);
     read_call_flags(p, row->name, &row->deployment);
     TRY(plan_all_published_ports(p, row));
     TRY(p->has_callers_by_name ? plan_service_names(p, row) : ERR_OK);
     const bool has_callers = p->plan.to->len > before || p->has_callers_by_name ||
+                             p->separation.is_filtered ||
                              p->supervisor->network->stable_ports.len > 0;
     return p->is_fifth_level && has_callers ? network_plan_instances_of(p, row) : ERR_OK;
 }
@@ -495,6 +505,12 @@ static enum err plan_stable_port(struct network_plan_builder *p,
                                   .name = bytes_of_str(link->name)};
     struct fleet_row row;
     entry.name.len -= name.is_url ? strlen(NETWORK_URL_SUFFIX) : 0;
+    p->member = access_find_member(p->separation.members, name.service);
+    network_plan_callee(p, 0, entry.port);
+    if (name.caller.len > 0 && !separation_allows_need(&p->separation, name.caller, name.service)) {
+        netplan_write_entry(&p->plan, &entry); /* the port stays bound, and leads nowhere */
+        return ERR_OK;
+    }
     if (fleet_get_row(p->txn, FLEET_DEPLOYMENT, name.service, 0, &row) != ERR_OK) {
         row.deployment = (struct fleet_rollout_state){0};
     }
@@ -534,7 +550,7 @@ bool supervisor_is_node_silent(const struct supervisor *s, raft_node_id node)
     return node_peer_silence_ms(s->controller.node, node) >= s->network->lost_ms / 3 * 2;
 }
 
-/* A node without containers needs only the silent nodes, for its relays. */
+/* A node without containers and filtered callers needs only the silent nodes, for its relays. */
 static enum err plan_remote_node(void *context, const struct member *member)
 {
     struct network_plan_builder *p = context;
@@ -560,7 +576,7 @@ static enum err plan_remote_node(void *context, const struct member *member)
     }
     s->network->is_remote[member->node] = true;
     s->network->is_silent[member->node] = is_silent;
-    if (p->has_containers || is_silent) {
+    if (p->has_containers || p->separation.is_filtered || is_silent) {
         const bool is_usable = peer != 0 && !netplan_is_loopback(peer);
         network_plan_write_entry(
             p, entry, (struct netplan_endpoint){is_usable ? peer : entry.address, (uint16_t)port});
@@ -598,6 +614,17 @@ static enum err plan_perimeter(struct network_plan_builder *p)
     return ERR_OK;
 }
 
+static enum err read_separation(struct network_plan_builder *p, uint32_t level)
+{
+    struct access_members members = {0};
+    if (level >= LEVEL_FIFTH && p->supervisor->instances.count > 0) {
+        TRY(service_identity_list_members(p->txn, &p->members, &members));
+    }
+    separation_init(&p->separation, members);
+    p->supervisor->network->has_separated_services = p->separation.has_separated_members;
+    return ERR_OK;
+}
+
 static enum err build_network_plan_in_txn(void *context, struct table_txn *txn)
 {
     struct network_plan_builder *p = context;
@@ -615,9 +642,10 @@ static enum err build_network_plan_in_txn(void *context, struct table_txn *txn)
     network->has_unknown_address = false;
     network->has_sleeping_service = false;
     memset(network->foreign_slots, 0, sizeof(network->foreign_slots));
+    TRY(read_separation(p, level));
     mark_lasting_stable_ports(p);
     network_plan_own_instances(p);
-    if (p->has_callers_by_name) {
+    if (p->has_callers_by_name || p->separation.is_filtered) {
         p->own_address = supervisor_resolve_ipv4(s, bytes_of_str(s->advertised_host));
         TRY(fleet_each_row(txn, FLEET_NODE, bytes_of(NULL, 0), read_overlay_label, p));
     }
@@ -652,6 +680,7 @@ enum err supervisor_build_network_plan(struct supervisor *s, struct buf *to, str
     p->plan = writer_of(to);
     p->published = published;
     manifest_arena_init(&p->arena);
+    arena_init(&p->members, 4096, SIZE_MAX);
     netplan_projects_init(&p->projects);
     buf_init(&p->backends, SIZE_MAX);
     buf_init(&p->ports, SIZE_MAX);
@@ -664,6 +693,8 @@ enum err supervisor_build_network_plan(struct supervisor *s, struct buf *to, str
     buf_done(&p->written);
     buf_done(&p->targets);
     arena_done(&p->arena);
+    separation_done(&p->separation);
+    arena_done(&p->members);
     netplan_projects_done(&p->projects);
     mem_free(p);
     return err;

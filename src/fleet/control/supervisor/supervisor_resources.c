@@ -50,6 +50,37 @@ static bool has_started_primary(const struct supervised_instance *it)
             primary->lifecycle.was_ready);
 }
 
+static void release_ports(struct supervised_instance *it)
+{
+    for (size_t i = 0; i < MANIFEST_PORTS_MAX; i++) {
+        ports_release(&it->supervisor->ports, &it->ports[i]);
+    }
+}
+
+/* The network plan must have a port before the process listens on it. */
+static enum err allocate_process_ports(struct supervised_instance *it, size_t count,
+                                       struct err_note *note)
+{
+    struct supervisor *s = it->supervisor;
+    for (size_t i = 0; i < count; i++) {
+        /* If the previous shim died, another process may have taken its ports since. */
+        if (it->ports[i].number != 0 && !port_is_free(&it->ports[i], &s->host)) {
+            ports_release(&s->ports, &it->ports[i]);
+        }
+        if (it->ports[i].number == 0) {
+            it->awaited_plan = 0;
+            TRY(ports_allocate(&s->ports, &s->host, &it->ports[i], note));
+        }
+        if (network_has_adjacent_ports(&it->manifest) &&
+            it->ports[i].number != it->ports[0].number + i) {
+            release_ports(it);
+            return err_note_set(note, ERR_IN_USE,
+                                "waiting for %zu consecutive free ports (--fleet-ports)", count);
+        }
+    }
+    return ERR_OK;
+}
+
 void supervised_acquire_resources(struct supervised_instance *it)
 {
     struct supervisor *s = it->supervisor;
@@ -76,21 +107,14 @@ void supervised_acquire_resources(struct supervised_instance *it)
         return;
     }
     const size_t count = supervised_count_ports(it);
-    if (!supervised_network_prepare(it, count)) {
+    const enum err err =
+        manifest_is_container(&it->manifest) ? ERR_OK : allocate_process_ports(it, count, &note);
+    if (err != ERR_OK) {
+        supervised_retry_or_give_up(it, err, &note);
         return;
     }
-    for (size_t i = 0; i < count && !manifest_is_container(&it->manifest); i++) {
-        /* If the previous shim died, another process may have taken its ports since. */
-        if (it->ports[i].number != 0 && !port_is_free(&it->ports[i], &s->host)) {
-            ports_release(&s->ports, &it->ports[i]);
-        }
-        enum err err = it->ports[i].number == 0
-                           ? ports_allocate(&s->ports, &s->host, &it->ports[i], &note)
-                           : ERR_OK;
-        if (err != ERR_OK) {
-            supervised_retry_or_give_up(it, err, &note);
-            return;
-        }
+    if (!supervised_network_prepare(it, count)) {
+        return;
     }
     it->lifecycle.is_prepared = true;
     supervised_set_status_message(it, bytes_of(NULL, 0));
@@ -104,7 +128,5 @@ void supervised_release_resources(struct supervised_instance *it)
     supervised_static_free_old_releases(it);
     mem_free(it->dir);
     supervised_network_release(it);
-    for (size_t i = 0; i < MANIFEST_PORTS_MAX; i++) {
-        ports_release(&it->supervisor->ports, &it->ports[i]);
-    }
+    release_ports(it);
 }

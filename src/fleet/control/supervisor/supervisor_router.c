@@ -580,8 +580,8 @@ void supervisor_network_open(struct supervisor *s)
                                       .plan_failure = describe_plan_failure,
                                       .on_change = on_perimeter_changed};
     network->perimeter = perimeter_open(&s->controller, &s->cfg.perimeter, &env);
-    network->problem_source = (struct problem_source){.name = "the addresses of containers",
-                                                      .collect = supervisor_list_address_conflicts};
+    network->problem_source = (struct problem_source){.name = "the network of instances",
+                                                      .collect = supervisor_list_network_problems};
     problem_source_register(s->controller.node, &network->problem_source);
     network->has_nft = router_has_nft();
     /* A running router should hand its connections to this server's proxy at once. */

@@ -1,1 +1,1 @@
-lib_sources += files('service_names.c')
+lib_sources += files('service_names.c', 'service_separation.c')

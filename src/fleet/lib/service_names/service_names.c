@@ -113,8 +113,11 @@ void netplan_write_project_member(struct writer *w, struct netplan_projects *pro
         CHECK_OK(buf_append(&projects->members, bytes_of(&member, sizeof(member))));
     }
     if (slot != 0) {
-        netplan_write_entry(w, &(struct netplan_entry){
-                                   .kind = NETPLAN_PROJECT_MEMBER, .port = number, .slot = slot});
+        netplan_write_entry(
+            w, &(struct netplan_entry){.kind = NETPLAN_PROJECT_MEMBER,
+                                       .address = manifest->isolated ? NETPLAN_ISOLATED : 0,
+                                       .port = number,
+                                       .slot = slot});
     }
     if (!is_declared) {
         write_declared_names(w, manifest, number);

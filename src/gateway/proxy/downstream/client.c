@@ -702,7 +702,7 @@ static struct gw_client *client_alloc(struct gateway_edge *edge, int fd, bool is
         return NULL;
     }
     *client = (struct gw_client){.edge = edge,
-                                 .peer = {.busy = count >= max},
+                                 .peer = {.busy = count >= max, .conn = &client->net},
                                  .request = {.protocol = &HTTP1,
                                              .edge = edge,
                                              .peer = &client->peer,

@@ -12,6 +12,7 @@
 #include "net/net.h"
 #include "proxy_io/out.h"
 
+struct conn;
 struct gateway_edge;
 struct gw_downstream;
 struct gw_exchange;
@@ -43,6 +44,7 @@ struct gw_peer {
     struct gw_identity *certificate; /* the verified client certificate, or NULL */
     const struct tls *session;       /* set together with `identified` */
     struct gw_call *call;            /* NULL if a listener has accepted the connection */
+    const struct conn *conn;
     char ip[NET_IP_TEXT_MAX];
 };
 

@@ -70,6 +70,7 @@ struct gateway_edge *gateway_edge_new(const struct gateway_edge_cfg *cfg)
     edge->needs_certificates = cfg->peers.need_certificates;
     edge->is_public = cfg->is_public;
     edge->naming_path = cfg->naming_path;
+    edge->call_check = cfg->call_check;
     edge->trust = cfg->trust;
     edge->edges = cfg->edges > 0 ? cfg->edges : 1;
     edge->learning = cfg->learning;

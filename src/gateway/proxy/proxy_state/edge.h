@@ -22,6 +22,7 @@
 #include "loop/loop.h"
 #include "net/net.h"
 
+struct conn;
 struct gateway_edge;
 struct gateway_log;
 struct gateway_series;
@@ -71,6 +72,12 @@ struct gateway_trusted_peers {
     bool need_certificates;
 };
 
+/* Decides whether the client on `conn`, which may address services by name, may call `service`. */
+struct gateway_call_check {
+    bool (*allows)(void *self, const struct conn *conn, struct bytes service); /* NULL allows all */
+    void *self;
+};
+
 struct gateway_edge_cfg {
     struct loop *loop;                   /* borrowed until gateway_edge_free */
     const struct gateway_limits *limits; /* copied; NULL selects the defaults */
@@ -86,6 +93,7 @@ struct gateway_edge_cfg {
     /* Path prefix of the form "/.KEY/". Clients that may address services by name can put the
      * service name after this prefix. Borrowed; empty disables the feature. */
     struct bytes naming_path;
+    struct gateway_call_check call_check;
     /* TLS context for upstream connections, from tls_context_trust; borrowed. NULL if no service
      * uses TLS. */
     struct tls_context *trust;

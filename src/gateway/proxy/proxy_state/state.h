@@ -84,6 +84,7 @@ struct gateway_edge {
     struct ip_set callers;
     bool needs_certificates; /* see struct gateway_trusted_peers */
     struct bytes naming_path;
+    struct gateway_call_check call_check;
     uint32_t edges;         /* number of edge threads on the node */
     struct http1_head head; /* scratch space for heads that arrive in one piece, as most do */
     uint8_t path[HTTP1_START_LINE_MAX]; /* scratch space for normalizing a request's path */

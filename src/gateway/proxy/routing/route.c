@@ -405,6 +405,21 @@ static void follow_claimed_proto(const struct gw_exchange *ex, struct gw_asked *
     }
 }
 
+/* A service that the client may not call is treated like one that does not exist. */
+static void hide_forbidden_service(const struct gw_exchange *ex, const struct gw_asked *asked,
+                                   struct gw_decision *decision)
+{
+    const struct gateway_call_check *check = &ex->edge->call_check;
+    if (decision->service == NULL || check->allows == NULL ||
+        check->allows(check->self, ex->downstream->peer->conn, decision->service->name)) {
+        return;
+    }
+    decision->service = NULL;
+    if (decision->by == GW_BY_HOST) {
+        *decision = gw_decide(ex->edge, asked, false);
+    }
+}
+
 bool gw_route_call(struct gw_exchange *ex)
 {
     const struct gw_call *call = ex->downstream->peer->call;
@@ -442,6 +457,7 @@ bool gw_route(struct gw_exchange *ex, const struct http1_head *head, const uint8
     if (http1_head_has(head, HTTP1_HEADER_X_FORWARDED_PROTO) && !peer->trusted && !peer->ends_tls) {
         follow_claimed_proto(ex, &asked, &decision);
     }
+    hide_forbidden_service(ex, &asked, &decision);
     ex->table = ex->edge->table;
     ex->table->refs++;
     if (decision.by == GW_BY_ROUTE) {

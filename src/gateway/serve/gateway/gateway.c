@@ -4,12 +4,14 @@
  * edge binds its own socket to the common address. */
 #include "gateway/gateway.h"
 
+#include "access/access_isolation.h"
 #include "access_log/log_file.h"
 #include "gateway/gateway_anomalies.h"
 #include "gateway/gateway_mount.h"
 #include "mem/mem.h"
 #include "proxy_series/series.h"
 #include "routing/https.h"
+#include "token_cache/token_cache_service.h"
 #include "web/web.h"
 
 #include <semaphore.h>
@@ -49,6 +51,13 @@ static void reread_services(struct deployment_follower *follower)
     gateway_tables_read_all(CONTAINER_OF(follower, struct gateway_mount, deployments));
 }
 
+/* Isolation does not concern a client that is not a deployed service. */
+static bool may_call_service(void *edge, const struct conn *conn, struct bytes service)
+{
+    return !access_isolation_denies_call(token_cache_service_for_isolation(edge, conn, NULL),
+                                         service);
+}
+
 static void start_edge(void *self)
 {
     struct gateway_mount *mount = self;
@@ -63,6 +72,7 @@ static void start_edge(void *self)
         .peers = gateway->cfg.peers,
         .is_public = gateway->cfg.is_public,
         .naming_path = gateway->cfg.naming_path,
+        .call_check = {may_call_service, mount->edge},
         .trust =
             gateway->cfg.trust == NULL ? NULL : gateway->cfg.trust[node_edge_number(mount->edge)],
         .edges = gateway->count,

@@ -31,9 +31,10 @@ static bool update_hosts_file(const struct router *router, const struct netplan_
     }
     buf_init(&before, HOSTS_BYTES_MAX);
     buf_init(&after, HOSTS_BYTES_MAX);
+    const struct netplan_name_scope scope = {entry->port, entry->slot == NETPLAN_ISOLATED};
     bool ok = file_read_fd(fd, &before, NULL) == ERR_OK &&
               buf_append(&after, buf_bytes(&before)) == ERR_OK &&
-              netplan_update_hosts_file(buf_bytes(&router->plan), entry->port, router->node.tag,
+              netplan_update_hosts_file(buf_bytes(&router->plan), scope, router->node.tag,
                                         machine_hosts, &after) == ERR_OK;
     if (ok && !bytes_eq(buf_bytes(&before), buf_bytes(&after))) {
         ok = fchmod(fd, 0644) == 0 && pwrite(fd, after.data, after.len, 0) == (ssize_t)after.len &&

@@ -95,7 +95,11 @@ static bool affects_only_own_traffic(const struct netplan_entry *entry)
     case NETPLAN_FIREWALL:
     case NETPLAN_OPEN_PORT:
     case NETPLAN_CLOSED_PORT:
+    case NETPLAN_CALLEE_GROUP:
+    case NETPLAN_CALLEE:
         return true;
+    case NETPLAN_FILTERED_CALLER:
+        return has_slot || (entry->slot == 0 && netplan_is_service_user(entry->address));
     case NETPLAN_PORT_RANGE:
         return entry->port >= NETPLAN_SLOT_MIN && entry->port <= entry->slot;
     case NETPLAN_PROCESS_PORT:
@@ -192,7 +196,8 @@ bool netplan_has_links(struct bytes plan)
 bool netplan_needs_table(struct bytes plan)
 {
     return netplan_has_links(plan) || netplan_has_kind(plan, NETPLAN_HOSTS_FILE) ||
-           netplan_has_kind(plan, NETPLAN_FIREWALL);
+           netplan_has_kind(plan, NETPLAN_FIREWALL) ||
+           netplan_has_kind(plan, NETPLAN_FILTERED_CALLER);
 }
 
 void netplan_write_tunnel_end(struct writer *w, enum netplan_entry_kind kind,

@@ -78,9 +78,11 @@ enum netplan_entry_kind {
      * `slot` has enum netplan_call_flags. */
     NETPLAN_RELAY,
     /* The router of feature level 3 rejects a plan with any of the following kinds. */
-    NETPLAN_PROJECT_MEMBER, /* the container `slot` belongs to the project with the number `port` */
+    /* The container `slot` belongs to the project with the number `port`. `address` is
+     * NETPLAN_ISOLATED or 0. */
+    NETPLAN_PROJECT_MEMBER,
     /* The containers of the project with the number `slot` resolve `name` to `address`. `port` is
-     * an enum netplan_rank. */
+     * an enum netplan_rank. The number 0 stands for the instances without a project. */
     NETPLAN_PROJECT_NAME,
     /* Like NETPLAN_RELAY, but each connection begins with a header of version `slot` of the PROXY
      * protocol. From feature level 5, `slot` may also have the flags from NETPLAN_WAKES up. */
@@ -100,7 +102,7 @@ enum netplan_entry_kind {
     /* The service `name` runs here in the container `slot`, or else as the user `address`. */
     NETPLAN_CALLER,
     /* The processes of the project with the number `port` use the hosts file with the ID
-     * `address`. */
+     * `address`. `slot` is NETPLAN_ISOLATED or 0. */
     NETPLAN_HOSTS_FILE,
     /* Processes reach the router's port `slot` at `address` and `port`. The router adds these. */
     NETPLAN_PROCESS_PORT,
@@ -116,7 +118,17 @@ enum netplan_entry_kind {
     NETPLAN_OPEN_PORT,   /* the firewall leaves `port` open, although it is in the range */
     NETPLAN_CLOSED_PORT, /* the firewall closes `port` too */
     NETPLAN_TUNNEL,      /* this node's struct netplan_tunnel_end, with its private key */
-    NETPLAN_TUNNEL_PEER  /* that of another machine */
+    NETPLAN_TUNNEL_PEER, /* that of another machine */
+    /* The connections of the container `slot`, or else of the user `address`, are checked against
+     * the following two kinds. `port` is NETPLAN_ISOLATED or 0. */
+    NETPLAN_FILTERED_CALLER,
+    /* The services of the group with the number `address` admit the targets, each of which is a
+     * user as its address or a slot as its port. Unless `port` is NETPLAN_ISOLATED, they also admit
+     * all callers that are not isolated. */
+    NETPLAN_CALLEE_GROUP,
+    /* The targets lead to the group `address`. The address 0 stands for this machine, and the port
+     * 0 for all ports. Of several entries with one target, the first counts. */
+    NETPLAN_CALLEE
 };
 
 /* How the router treats the TCP connections to a port. Older routers ignore these flags. */
@@ -139,6 +151,11 @@ enum netplan_rank {
 
 enum {
     NETPLAN_RANK_LAST = 2 * NETPLAN_RANK_DERIVED,
+    /* The ranks of cluster-wide names follow those within a project. */
+    NETPLAN_RANK_SERVICE,
+    NETPLAN_RANK_FOREIGN_ALIAS,
+    NETPLAN_RANK_UNIQUE_ALIAS, /* from here on, a name that has several addresses has none */
+    NETPLAN_RANK_HOST_NAME,
     NETPLAN_FOREIGN = UINT16_MAX /* the number of a project that has no container on this node */
 };
 
@@ -146,12 +163,19 @@ enum {
     /* As the `port` of a NETPLAN_ALIAS: the entry counts only if no other address has its name,
      * and if that name has no dot. A project must not take a public name from other containers. */
     NETPLAN_IF_UNIQUE = 1,
+    NETPLAN_ISOLATED = 1,
     NETPLAN_SILENT = 1 /* as the `slot` of a NETPLAN_NODE: the node's server does not respond */
 };
 
 struct netplan_endpoint {
     uint32_t address;
     uint16_t port;
+};
+
+/* Selects the names that an instance resolves. */
+struct netplan_name_scope {
+    uint16_t project; /* its number */
+    bool is_isolated; /* only the entries of the kind NETPLAN_PROJECT_NAME count */
 };
 
 struct netplan_entry {
@@ -249,13 +273,14 @@ size_t netplan_build_dns_response(struct bytes plan, uint32_t source, struct byt
                                   bool must_respond, uint8_t *dest);
 
 /* Returns the ID of the hosts file for the processes of `project`, which may be empty. */
-uint32_t netplan_hosts_file_id(struct bytes project);
+uint32_t netplan_hosts_file_id(struct bytes project, bool is_isolated);
 /* Makes `file`, which has the present contents of a hosts file, list the lines of the machine's own
- * /etc/hosts and then the names of the project with the number `project`. The lines that stay keep
+ * /etc/hosts and then the names of `scope`. The lines that stay keep
  * their positions, so that a program can read the file while it is overwritten. Errors:
  * ERR_FULL. */
-ERR_CHECKED enum err netplan_update_hosts_file(struct bytes plan, uint16_t project, uint32_t tag,
-                                               struct bytes machine_hosts, struct buf *file);
+ERR_CHECKED enum err netplan_update_hosts_file(struct bytes plan, struct netplan_name_scope scope,
+                                               uint32_t tag, struct bytes machine_hosts,
+                                               struct buf *file);
 
 /* Writes a header of the PROXY protocol, version 1 or 2, for a TCP connection of `client` to
  * `server`, and returns its length. */

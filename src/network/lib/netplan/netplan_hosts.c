@@ -87,11 +87,11 @@ static void add_machine_names(struct buf *hosts, struct bytes machine_hosts)
 }
 
 /* Leaves in `hosts` each name that has an address, once and in order. Returns their number. */
-static size_t choose_hosts(struct bytes plan, uint16_t project, struct buf *hosts)
+static size_t choose_hosts(struct bytes plan, struct netplan_name_scope scope, struct buf *hosts)
 {
     struct reader r = reader_of(plan);
     for (struct netplan_entry entry; netplan_read_entry(&r, &entry);) {
-        const struct netplan_name_choice offer = netplan_name_offer(&entry, project);
+        const struct netplan_name_choice offer = netplan_name_offer(&entry, scope);
         if (offer.rank != NETPLAN_NO_RANK && entry.name.len > 0 &&
             measure_name(entry.name) == entry.name.len) {
             add_host(hosts, entry.name, offer);
@@ -147,19 +147,20 @@ static size_t comment_out_stale_lines(struct buf *file, size_t start, struct hos
 
 /* IDs lie below those of users, and a project's is never that of the processes without a
  * project. */
-uint32_t netplan_hosts_file_id(struct bytes project)
+uint32_t netplan_hosts_file_id(struct bytes project, bool is_isolated)
 {
-    return project.len == 0 ? 1
-                            : 2 + (netplan_service_virtual_ip(project, 0) & ~NETPLAN_SERVICES_MASK);
+    return project.len == 0
+               ? 1
+               : 2 + (netplan_service_virtual_ip(project, is_isolated) & ~NETPLAN_SERVICES_MASK);
 }
 
-enum err netplan_update_hosts_file(struct bytes plan, uint16_t project, uint32_t tag,
+enum err netplan_update_hosts_file(struct bytes plan, struct netplan_name_scope scope, uint32_t tag,
                                    struct bytes machine_hosts, struct buf *file)
 {
     struct buf storage;
     buf_init(&storage, SIZE_MAX);
     add_machine_names(&storage, machine_hosts);
-    const size_t count = choose_hosts(plan, project, &storage);
+    const size_t count = choose_hosts(plan, scope, &storage);
     struct host *hosts = (void *)storage.data;
     const size_t start = machine_hosts.len + HEADING.len;
     const bool is_kept =

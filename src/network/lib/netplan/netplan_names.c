@@ -8,28 +8,24 @@ enum {
     NAME_TTL_S = 5 /* short, because an alias can move to another service */
 };
 
-/* These follow the ranks within a project. */
-enum {
-    RANK_SERVICE = NETPLAN_RANK_LAST + 1,
-    RANK_ALIAS,
-    RANK_UNIQUE_ALIAS, /* from here on, a name that has several addresses has none */
-    RANK_HOST_NAME
-};
-
-struct netplan_name_choice netplan_name_offer(const struct netplan_entry *entry, uint16_t project)
+struct netplan_name_choice netplan_name_offer(const struct netplan_entry *entry,
+                                              struct netplan_name_scope scope)
 {
     const bool is_single_label = bytes_find(entry->name, '.') == entry->name.len;
     struct netplan_name_choice offer = {NETPLAN_NO_RANK, entry->address};
-    if (entry->kind == NETPLAN_PROJECT_NAME && project != 0 && entry->slot == project) {
+    if (entry->kind == NETPLAN_PROJECT_NAME && entry->slot == scope.project) {
         offer.rank = entry->port;
+    } else if (scope.is_isolated) {
+        return offer;
     } else if (entry->kind == NETPLAN_NAME) {
-        offer.rank = RANK_SERVICE;
+        offer.rank = NETPLAN_RANK_SERVICE;
     } else if (entry->kind == NETPLAN_ALIAS && entry->port != NETPLAN_IF_UNIQUE) {
-        offer.rank = RANK_ALIAS;
+        offer.rank = NETPLAN_RANK_FOREIGN_ALIAS;
     } else if (entry->kind == NETPLAN_ALIAS && is_single_label) {
-        offer.rank = RANK_UNIQUE_ALIAS;
+        offer.rank = NETPLAN_RANK_UNIQUE_ALIAS;
     } else if (entry->kind == NETPLAN_CONTAINER && is_single_label && entry->name.len > 0) {
-        offer = (struct netplan_name_choice){RANK_HOST_NAME, NETPLAN_CONTAINERS | entry->slot};
+        offer =
+            (struct netplan_name_choice){NETPLAN_RANK_HOST_NAME, NETPLAN_CONTAINERS | entry->slot};
     }
     return offer;
 }
@@ -38,7 +34,7 @@ void netplan_name_consider(struct netplan_name_choice *choice, struct netplan_na
 {
     if (offer.rank < choice->rank) {
         *choice = offer;
-    } else if (offer.rank == choice->rank && offer.rank >= RANK_UNIQUE_ALIAS &&
+    } else if (offer.rank == choice->rank && offer.rank >= NETPLAN_RANK_UNIQUE_ALIAS &&
                offer.address != choice->address) {
         choice->address = 0;
     }
@@ -53,26 +49,25 @@ static bool has_dns_name(const struct netplan_entry *entry, const struct dnsmsg_
            bytes_eq_nocase(dnsmsg_name_bytes(&name), dnsmsg_name_bytes(wanted));
 }
 
-/* Returns the number of the project of the container at `source`, or 0 if it has none. */
-static uint16_t find_project_of(struct bytes plan, uint32_t source)
+static struct netplan_name_scope find_scope_of_container(struct bytes plan, uint32_t source)
 {
     struct reader r = reader_of(plan);
     for (struct netplan_entry entry; netplan_read_entry(&r, &entry);) {
         if (entry.kind == NETPLAN_PROJECT_MEMBER && source == (NETPLAN_CONTAINERS | entry.slot)) {
-            return entry.port;
+            return (struct netplan_name_scope){entry.port, entry.address == NETPLAN_ISOLATED};
         }
     }
-    return 0;
+    return (struct netplan_name_scope){0};
 }
 
 /* Returns the address of the name, or 0 if the plan does not have the name. */
-static uint32_t resolve_name(struct bytes plan, uint32_t source, const struct dnsmsg_name *wanted)
+static uint32_t resolve_name(struct bytes plan, struct netplan_name_scope scope,
+                             const struct dnsmsg_name *wanted)
 {
-    const uint16_t project = find_project_of(plan, source);
     struct netplan_name_choice choice = {NETPLAN_NO_RANK, 0};
     struct reader r = reader_of(plan);
     for (struct netplan_entry entry; netplan_read_entry(&r, &entry);) {
-        const struct netplan_name_choice offer = netplan_name_offer(&entry, project);
+        const struct netplan_name_choice offer = netplan_name_offer(&entry, scope);
         if (offer.rank != NETPLAN_NO_RANK && has_dns_name(&entry, wanted)) {
             netplan_name_consider(&choice, offer);
         }
@@ -81,17 +76,21 @@ static uint32_t resolve_name(struct bytes plan, uint32_t source, const struct dn
 }
 
 /* Finds the host name of the container whose address `wanted` spells under in-addr.arpa. */
-static bool resolve_address(struct bytes plan, const struct dnsmsg_name *wanted,
-                            struct dnsmsg_name *ret_name)
+static bool resolve_address(struct bytes plan, struct netplan_name_scope scope,
+                            const struct dnsmsg_name *wanted, struct dnsmsg_name *ret_name)
 {
     struct reader r = reader_of(plan);
     for (struct netplan_entry entry; netplan_read_entry(&r, &entry);) {
         char text[sizeof("255.255.213.10.in-addr.arpa")];
-        if (entry.kind != NETPLAN_CONTAINER || entry.name.len == 0) {
+        const struct netplan_name_choice offer = netplan_name_offer(&entry, scope);
+        const uint16_t slot = entry.kind == NETPLAN_CONTAINER && !scope.is_isolated ? entry.slot
+                              : offer.rank != NETPLAN_NO_RANK && netplan_is_container(offer.address)
+                                  ? (uint16_t)offer.address
+                                  : 0;
+        if (slot == 0 || entry.name.len == 0) {
             continue;
         }
-        (void)snprintf(text, sizeof(text), "%u.%u.213.10.in-addr.arpa", entry.slot & 255U,
-                       entry.slot / 256U);
+        (void)snprintf(text, sizeof(text), "%u.%u.213.10.in-addr.arpa", slot & 255U, slot / 256U);
         if (has_dns_name(&(struct netplan_entry){.name = bytes_of_str(text)}, wanted)) {
             return dnsmsg_name_from_text(entry.name, ret_name);
         }
@@ -111,9 +110,10 @@ size_t netplan_build_dns_response(struct bytes plan, uint32_t source, struct byt
         return 0;
     }
     const struct dnsmsg_name *wanted = &parsed.question.name;
+    const struct netplan_name_scope scope = find_scope_of_container(plan, source);
     const bool is_pointer =
-        parsed.question.type == DNSMSG_PTR && resolve_address(plan, wanted, &host_name);
-    const uint32_t address = resolve_name(plan, source, wanted);
+        parsed.question.type == DNSMSG_PTR && resolve_address(plan, scope, wanted, &host_name);
+    const uint32_t address = resolve_name(plan, scope, wanted);
     const bool is_known = is_pointer || address != 0;
     if (!is_known && !must_respond) {
         return 0;

@@ -4,6 +4,7 @@
  *   netplan_names.c      which address a name has, and DNS responses
  *   netplan_hosts.c      the hosts files of processes
  *   netplan_rules.c      the nftables table
+ *   netplan_separation.c the rules between separated services
  *   netplan_perimeter.c  the firewall and the tunnel */
 #ifndef NETPLAN_NETPLAN_PRIV_H
 #define NETPLAN_NETPLAN_PRIV_H
@@ -23,12 +24,16 @@ struct netplan_name_choice {
     uint32_t address;
 };
 
-/* Returns the choice that `entry` offers to the instances of `project`. A lower rank is better. */
-struct netplan_name_choice netplan_name_offer(const struct netplan_entry *entry, uint16_t project);
+/* Returns the choice that `entry` offers to the instances of `scope`. A lower rank is better. */
+struct netplan_name_choice netplan_name_offer(const struct netplan_entry *entry,
+                                              struct netplan_name_scope scope);
 /* The address becomes 0 if the name is ambiguous. */
 void netplan_name_consider(struct netplan_name_choice *choice, struct netplan_name_choice offer);
 
 /* Appends the chains of the firewall and of the tunnel to the node's table. */
 ERR_CHECKED enum err netplan_write_perimeter_chains(struct bytes plan, struct buf *to);
+/* Likewise for the chains that filter the connections of instances. */
+ERR_CHECKED enum err netplan_write_separation_chains(struct bytes plan, uint32_t tag,
+                                                     struct buf *to);
 
 #endif

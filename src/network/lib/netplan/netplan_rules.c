@@ -377,6 +377,7 @@ enum err netplan_write_nft_rules(struct bytes plan, const struct netplan_node_pa
     if (netplan_has_kind(plan, NETPLAN_HOSTS_FILE)) {
         TRY(write_process_ports(plan, node->tag, to));
     }
+    TRY(netplan_write_separation_chains(plan, node->tag, to));
     TRY(netplan_write_perimeter_chains(plan, to));
     return buf_printf(to, "}\n");
 }

@@ -278,7 +278,8 @@ static void a_host_name_resolves_in_both_directions_unless_it_is_ambiguous(void 
 static void check_hosts_file(struct buf *file, const char *names)
 {
     static const char MACHINE[] = "127.0.0.1 localhost\n192.0.2.1 Mail # db\n";
-    assert_int_equal(netplan_update_hosts_file(buf_bytes(&plan), 0, 0, bytes_of_str(MACHINE), file),
+    assert_int_equal(netplan_update_hosts_file(buf_bytes(&plan), (struct netplan_name_scope){0}, 0,
+                                               bytes_of_str(MACHINE), file),
                      ERR_OK);
     assert_true(bytes_has_prefix(buf_bytes(file), bytes_of_str(MACHINE)));
     const struct bytes rest = bytes_from(buf_bytes(file), bytes_find(buf_bytes(file), ':') + 2);
@@ -322,6 +323,26 @@ static void only_addresses_enter_the_firewall(void **state)
     assert_false(netplan_is_valid(buf_bytes(&plan)));
 }
 
+/* nft rejects a map that has a key twice, as when an outdated report names a reused port. */
+static void a_port_that_two_services_claim_belongs_to_the_first(void **state)
+{
+    (void)state;
+    const struct netplan_endpoint port = {0, SLOT};
+    struct buf rules;
+    add_entry((struct netplan_entry){.kind = NETPLAN_FILTERED_CALLER, .slot = SLOT}, port, 0);
+    add_entry((struct netplan_entry){.kind = NETPLAN_PORT_RANGE, .port = SLOT, .slot = SLOT}, port,
+              0);
+    add_entry((struct netplan_entry){.kind = NETPLAN_CALLEE, .address = 2}, port, 1);
+    add_entry((struct netplan_entry){.kind = NETPLAN_CALLEE, .address = 1}, port, 2);
+    buf_init(&rules, NETPLAN_BYTES_MAX);
+    assert_int_equal(
+        netplan_write_nft_rules(buf_bytes(&plan), &(struct netplan_node_params){0}, &rules),
+        ERR_OK);
+    const char *wanted = "{\n20001 : goto callees_2,\n20002 : goto callees_1,\n}";
+    assert_non_null(memmem(rules.data, rules.len, wanted, strlen(wanted)));
+    buf_done(&rules);
+}
+
 #define TEST(name) cmocka_unit_test_setup_teardown(name, empty_plan, empty_plan)
 
 int main(void)
@@ -337,6 +358,7 @@ int main(void)
         TEST(an_older_router_gets_the_entries_that_it_knows),
         TEST(a_host_name_resolves_in_both_directions_unless_it_is_ambiguous),
         TEST(the_lines_of_a_hosts_file_stay_in_place_and_the_machine_keeps_its_names),
+        TEST(a_port_that_two_services_claim_belongs_to_the_first),
         TEST(only_addresses_enter_the_firewall),
         TEST(a_plan_cannot_divert_the_traffic_of_other_programs),
         TEST(rules_exist_only_with_a_container_and_hold_no_text_of_the_plan)};

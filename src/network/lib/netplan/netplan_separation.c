@@ -1,0 +1,202 @@
+/* Writes the rules that keep a node's instances from connecting to separated services (ADR 0177).
+ *
+ * The rules run after connection tracking and before address translation, so they see the address
+ * that the caller has used. They check each packet of the caller, so an open connection is reset
+ * once it is no longer allowed.
+ *
+ * Source: nft(8) of nftables 1.0.6. */
+#include "netplan/netplan_priv.h"
+
+#include <stdlib.h>
+
+/* An instance that has just started on another machine is not in the plan yet. An isolated caller
+ * may therefore use only the known ports of that machine's range. */
+/* clang-format off */
+static const char FIXED_RULES[] =
+    "chain separation {\n"
+    "  ct direction reply accept\n"
+    "  ct state related accept\n"
+    "  ip daddr 127.215.0.1 goto separated\n"
+    "  ip daddr vmap @callee_addresses\n"
+    "  meta l4proto != { tcp, udp } accept\n"
+    "  fib daddr type local th dport vmap @callee_ports\n"
+    "  ip daddr . th dport vmap @callee_endpoints\n"
+    "  ct state new ip daddr @other_machines goto unknown_ports\n"
+    "}\n"
+    "chain separation_output { type filter hook output priority -130;\n"
+    "  meta skuid @filtered_users goto separation\n"
+    "}\n"
+    "chain separation_prerouting { type filter hook prerouting priority -130;\n"
+    "  iifname $links ip saddr @filtered_containers goto separation\n"
+    "}\n";
+
+static const char DECLARATIONS[] =
+    "set filtered_users { type uid; }\n"
+    "set isolated_users { type uid; }\n"
+    "set filtered_containers { type ipv4_addr; }\n"
+    "set isolated_containers { type ipv4_addr; }\n"
+    "set other_machines { type ipv4_addr; }\n"
+    "chain separated {\n"
+    "  meta l4proto tcp reject with tcp reset\n"
+    "  reject\n"
+    "}\n"
+    "chain unless_isolated {\n"
+    "  meta skuid @isolated_users goto separated\n"
+    "  ip saddr @isolated_containers goto separated\n"
+    "}\n";
+
+/* clang-format on */
+
+/* ---- callers --------------------------------------------------------------------------------- */
+
+static enum err add_caller_to_set(const char *set, const struct netplan_entry *caller,
+                                  struct buf *to)
+{
+    return caller->slot == 0
+               ? buf_printf(to, "set %s_users { type uid; elements = { %u }; }\n", set,
+                            caller->address)
+               : buf_printf(
+                     to, "set %s_containers { type ipv4_addr; elements = { " NETPLAN_IP " }; }\n",
+                     set, NETPLAN_IP_PRINT(NETPLAN_CONTAINERS | caller->slot));
+}
+
+static enum err write_group(const struct netplan_entry *group, struct buf *to)
+{
+    TRY(buf_printf(to, "chain callees_%u {\n", group->address));
+    for (size_t i = 0; i < netplan_target_count(group->targets); i++) {
+        const struct netplan_endpoint caller = netplan_target_at(group->targets, i);
+        TRY(caller.port == 0 ? buf_printf(to, "meta skuid %u accept\n", caller.address)
+                             : buf_printf(to, "ip saddr " NETPLAN_IP " accept\n",
+                                          NETPLAN_IP_PRINT(NETPLAN_CONTAINERS | caller.port)));
+    }
+    return buf_printf(to, "goto %s\n}\n",
+                      group->port == NETPLAN_ISOLATED ? "separated" : "unless_isolated");
+}
+
+static enum err write_rules_of_entry(const struct netplan_entry *entry, struct buf *to)
+{
+    if (entry->kind == NETPLAN_FILTERED_CALLER) {
+        TRY(add_caller_to_set("filtered", entry, to));
+        return entry->port == NETPLAN_ISOLATED ? add_caller_to_set("isolated", entry, to) : ERR_OK;
+    }
+    if (entry->kind == NETPLAN_NODE) {
+        return buf_printf(to,
+                          "set other_machines { type ipv4_addr; elements = { " NETPLAN_IP
+                          ", " NETPLAN_IP " }; }\n",
+                          NETPLAN_IP_PRINT(entry->address),
+                          NETPLAN_IP_PRINT(netplan_target_at(entry->targets, 0).address));
+    }
+    if ((entry->kind == NETPLAN_RELAY || entry->kind == NETPLAN_PROXY_RELAY) &&
+        !netplan_is_loopback(entry->address)) {
+        return buf_printf(to, "chain unknown_ports {\nth dport %u accept\n}\n", entry->port);
+    }
+    /* The kernel's datagrams of the overlay and the tunnel keep the user of the inner packet. */
+    if (entry->kind == NETPLAN_OVERLAY_PEER || entry->kind == NETPLAN_TUNNEL_PEER) {
+        const uint16_t port = entry->kind == NETPLAN_TUNNEL_PEER
+                                  ? entry->port
+                                  : netplan_target_at(entry->targets, 0).port;
+        return buf_printf(to, "chain unknown_ports {\nudp dport %u accept\n}\n", port);
+    }
+    return entry->kind == NETPLAN_CALLEE_GROUP ? write_group(entry, to) : ERR_OK;
+}
+
+/* ---- callees --------------------------------------------------------------------------------- */
+
+struct callee {
+    struct netplan_endpoint at;
+    uint32_t group;
+    size_t order;
+};
+
+static uint64_t key_of_callee(const struct callee *callee)
+{
+    return (uint64_t)callee->at.address << 16 | callee->at.port;
+}
+
+static int compare_callees(const void *a, const void *b)
+{
+    const struct callee *x = a;
+    const struct callee *y = b;
+    if (key_of_callee(x) != key_of_callee(y)) {
+        return key_of_callee(x) < key_of_callee(y) ? -1 : 1;
+    }
+    return (x->order > y->order) - (x->order < y->order);
+}
+
+/* Fills `callees` with a sorted array of struct callee. */
+static void list_callees(struct bytes plan, uint32_t tag, struct buf *callees)
+{
+    struct reader r = reader_of(plan);
+    for (struct netplan_entry entry; netplan_read_entry(&r, &entry);) {
+        const size_t count = entry.kind == NETPLAN_CALLEE ? netplan_target_count(entry.targets) : 0;
+        for (size_t i = 0; i < count; i++) {
+            struct callee callee = {netplan_target_at(entry.targets, i), entry.address,
+                                    callees->len};
+            CHECK_OK(buf_append(callees, bytes_of(&callee, sizeof(callee))));
+            if (netplan_is_virtual(callee.at.address)) {
+                callee.at.address = netplan_address_for_processes(callee.at.address, tag);
+                CHECK_OK(buf_append(callees, bytes_of(&callee, sizeof(callee))));
+            }
+        }
+    }
+    if (callees->len > 0) {
+        qsort(callees->data, callees->len / sizeof(struct callee), sizeof(struct callee),
+              compare_callees);
+    }
+}
+
+static enum err write_callee(const struct callee *callee, struct buf *to)
+{
+    const struct netplan_endpoint at = callee->at;
+    TRY(at.address == 0 ? ERR_OK : buf_printf(to, NETPLAN_IP, NETPLAN_IP_PRINT(at.address)));
+    TRY(at.port == 0 ? ERR_OK : buf_printf(to, "%s%u", at.address != 0 ? " . " : "", at.port));
+    return buf_printf(to, " : goto callees_%u,\n", callee->group);
+}
+
+/* Writes the map of the callees that have only an address, only a port, or both. */
+static enum err write_callee_map(const struct buf *callees, const char *head, bool has_address,
+                                 bool has_port, struct buf *to)
+{
+    const struct callee *all = (const void *)callees->data;
+    bool is_empty = true;
+    TRY(buf_printf(to, "map %s : verdict;\n", head));
+    for (size_t i = 0; i < callees->len / sizeof(*all); i++) {
+        if ((all[i].at.address != 0) == has_address && (all[i].at.port != 0) == has_port &&
+            (i == 0 || key_of_callee(&all[i]) != key_of_callee(&all[i - 1]))) {
+            TRY(is_empty ? buf_printf(to, "elements = {\n") : ERR_OK);
+            TRY(write_callee(&all[i], to));
+            is_empty = false;
+        }
+    }
+    return buf_printf(to, "%s}\n", is_empty ? "" : "}\n");
+}
+
+static enum err write_callee_maps(const struct buf *callees, struct buf *to)
+{
+    TRY(write_callee_map(callees, "callee_addresses { type ipv4_addr", true, false, to));
+    TRY(write_callee_map(callees, "callee_ports { type inet_service", false, true, to));
+    return write_callee_map(callees, "callee_endpoints { type ipv4_addr . inet_service", true, true,
+                            to);
+}
+
+enum err netplan_write_separation_chains(struct bytes plan, uint32_t tag, struct buf *to)
+{
+    struct reader r = reader_of(plan);
+    struct netplan_entry range;
+    struct buf callees;
+    if (!netplan_has_kind(plan, NETPLAN_FILTERED_CALLER) ||
+        !netplan_find_entry(plan, NETPLAN_PORT_RANGE, &range)) {
+        return ERR_OK;
+    }
+    TRY(buf_printf(to, "%s", DECLARATIONS));
+    for (struct netplan_entry entry; netplan_read_entry(&r, &entry);) {
+        TRY(write_rules_of_entry(&entry, to));
+    }
+    TRY(buf_printf(to, "chain unknown_ports {\nth dport %u-%u goto unless_isolated\n}\n",
+                   range.port, range.slot));
+    buf_init(&callees, SIZE_MAX);
+    list_callees(plan, tag, &callees);
+    const enum err err = write_callee_maps(&callees, to);
+    buf_done(&callees);
+    return err == ERR_OK ? buf_printf(to, "%s", FIXED_RULES) : err;
+}
