@@ -122,8 +122,8 @@ static bool host_has_word(struct bytes host, struct bytes word)
     return false;
 }
 
-/* An exact host takes its requests from the routes with a wildcard. A confined deployer may do that
- * only with a host that is named after its project, or after an environment of the other project. */
+/* An exact host takes its requests from the routes with a wildcard. A confined deployer may do
+ * that only if the host is named after its project, or after the other project's environment. */
 static bool host_clashes(const struct boundary *b, const struct project_claim *wanted,
                          const struct project_claim *other)
 {
@@ -159,7 +159,7 @@ static const struct manifest *find_owner_by_name(const struct boundary *b,
     return NULL;
 }
 
-/* A project that becomes isolated must decide about each stream, key and host that it has shared. */
+/* A project that becomes isolated must decide about each stream, key and host that it shares. */
 static bool was_accepted(const struct boundary *b, const struct project_claim *wanted)
 {
     const struct project_claim *own = project_claims_find_own(&b->claims, wanted);
