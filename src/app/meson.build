@@ -1,8 +1,6 @@
 # The modules of app: main, configuration, operator tools and the console.
 modules = [
   'core/app_machine',
-  'core/backup_record',
-  'control/backup_scheduler',
   'control/changes',
   'control/problem_sources',
   'serve/app_api',
@@ -21,7 +19,7 @@ modules = [
   'tools/installer',
   'tools/join',
   'tools/local_node',
-  'tools/offsite',
+  'tools/offsite_cli',
   'tools/ssh_session',
   'tools/cleanup',
 ]

@@ -42,7 +42,6 @@ modules = [
   'control/tunnel',
   'serve/fleet_api',
   'serve/fleet_gateway',
-  'cli/archive_backup',
   'cli/compose',
   'cli/fleet_cli',
   'cli/image',

@@ -12,7 +12,7 @@
 #include "gateway_cli/gateway_cli.h"
 #include "kv_cli/kv_cli.h"
 #include "logs_cli/logs_cli.h"
-#include "offsite/offsite.h"
+#include "offsite_cli/offsite_cli.h"
 #include "queue_cli/queue_cli.h"
 #include "text/text.h"
 #include "traces_cli/traces_cli.h"

@@ -5,7 +5,7 @@
  *   2. A volume that fails costs only that volume: the backup is stored with the volume's previous
  *      part, and the command fails.
  *   3. Old backups are deleted only after a complete one, and only those of the same cluster. */
-#include "offsite/offsite_priv.h"
+#include "offsite/offsite.h"
 
 #include "archive_backup/archive_backup.h"
 #include "file/file.h"

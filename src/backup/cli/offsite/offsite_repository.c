@@ -3,11 +3,10 @@
  * The scheduler passes on a file that came through the API, so the file is untrusted. It cannot
  * name a program, an option or a file of this machine: restic gets only the variables in
  * OFFSITE_CREDENTIALS, and the command line of ssh is built here from validated words. */
-#include "offsite/offsite_priv.h"
+#include "offsite/offsite.h"
 
 #include "file/file.h"
 #include "mem/mem.h"
-#include "offsite/offsite.h"
 #include "process/process.h"
 
 #include <stdlib.h>

@@ -14,8 +14,8 @@
  * A PART is {"snapshot", "bytes", "time"}. That of a volume also has "node", "made" and
  * "consistent", and for a dump "service" and "restore". That of an anonymous volume has "owner",
  * "path" and "host_number". The services in "need_data" must not start without such a volume. */
-#ifndef OFFSITE_OFFSITE_PRIV_H
-#define OFFSITE_OFFSITE_PRIV_H
+#ifndef OFFSITE_OFFSITE_H
+#define OFFSITE_OFFSITE_H
 
 #include "backup_record/backup_record.h"
 #include "backup_scheduler/backup_temp.h"
@@ -26,11 +26,12 @@
 #include <limits.h>
 #include <sys/types.h>
 
-#define OFFSITE_STATUS    "/v1/flotilla/offsite"
-#define OFFSITE_MEMBERS   "/v1/flotilla/members"
-#define OFFSITE_TAG       "flotilla"
-#define OFFSITE_PART_TAG  "flotilla-part"
-#define OFFSITE_PART_PATH "/data"
+#define OFFSITE_STATUS           "/v1/flotilla/offsite"
+#define OFFSITE_MEMBERS          "/v1/flotilla/members"
+#define OFFSITE_TAG              "flotilla"
+#define OFFSITE_PART_TAG         "flotilla-part"
+#define OFFSITE_SCHEDULE_DEFAULT "0 3 * * *"
+#define OFFSITE_PART_PATH        "/data"
 /* Main snapshots are ordered by the number after this tag, because a clock may have been wrong. */
 #define OFFSITE_SEQUENCE_TAG "sequence:"
 /* The prefix of the temporary service that loads a dump. */
@@ -40,9 +41,13 @@
 
 enum {
     OFFSITE_ID_LEN = 8, /* restic 0.14 reports only so many digits of a new snapshot's ID */
+    OFFSITE_CREDENTIAL_COUNT = 9,
     OFFSITE_POLL_MS = 100,
     OFFSITE_KEEP_DEFAULT = 14
 };
+
+/* The variables from which `offsite init` takes a repository's credentials. */
+extern const char *const OFFSITE_CREDENTIALS[OFFSITE_CREDENTIAL_COUNT];
 
 struct offsite_options {
     struct cli_options common;
@@ -218,7 +223,14 @@ int offsite_restore_volumes(struct offsite_command_context *o);
 /* ---- the other commands ---------------------------------------------------------------------- */
 
 int offsite_backup(struct offsite_command_context *o);
-int offsite_restore(struct offsite_command_context *o);
+/* Runs `body` for a command whose first argument is a repository file. */
+int offsite_run_with_repository(const struct cli_work *work,
+                                int (*body)(struct offsite_command_context *o));
+int offsite_set_schedule(struct offsite_command_context *o);
+int offsite_list_backups(struct offsite_command_context *o);
+int offsite_verify_backup(struct offsite_command_context *o);
+int offsite_unschedule(const struct cli_work *work);
+int offsite_show_status(const struct cli_work *work);
 /* Stores the repository, with the fields of `settings`, as the cluster's schedule. */
 int offsite_put_schedule(struct offsite_command_context *o, json_t *settings);
 

@@ -1,5 +1,5 @@
-/* Stores and fetches the snapshots of a backup with restic. See offsite_priv.h for their layout. */
-#include "offsite/offsite_priv.h"
+/* Stores and fetches the snapshots of a backup with restic. See offsite.h for their layout. */
+#include "offsite/offsite.h"
 
 #include "file/file.h"
 #include "json_in/json_in.h"

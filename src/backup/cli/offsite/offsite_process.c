@@ -1,5 +1,5 @@
 /* Child processes, the private directory and the output of the `flotilla offsite` commands. */
-#include "offsite/offsite_priv.h"
+#include "offsite/offsite.h"
 
 #include "cli_common/cli_progress.h"
 #include "file/file.h"

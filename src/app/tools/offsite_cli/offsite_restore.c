@@ -5,7 +5,7 @@
  *
  * A journal beside the node's settings records the progress, so that the same command resumes after
  * a failure, and never restores a volume twice. */
-#include "offsite/offsite_priv.h"
+#include "offsite_cli/offsite_cli.h"
 
 #include "file/file.h"
 #include "file/file_replace.h"

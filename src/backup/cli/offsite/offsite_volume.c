@@ -7,7 +7,7 @@
  * A dump is loaded by a temporary copy of its service, the *loader*, which runs on the new
  * directories. The loader has another name and no routes, so no client ever reaches a database that
  * is empty or half loaded. */
-#include "offsite/offsite_priv.h"
+#include "offsite/offsite.h"
 
 #include "cluster_cli/cluster_cli.h"
 #include "fleet_cli/cli_volume.h"

@@ -1,0 +1,7 @@
+# The modules of backup: scheduled backups, their verification, and restores.
+modules = [
+  'core/backup_record',
+  'control/backup_scheduler',
+  'cli/archive_backup',
+  'cli/offsite',
+]

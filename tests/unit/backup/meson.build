@@ -1,0 +1,4 @@
+# Unit tests of backup. tests/unit/meson.build describes the table.
+rows = [
+  {'layer': 'core', 'names': ['backup_record']},
+]

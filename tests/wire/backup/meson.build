@@ -1,0 +1,3 @@
+# Wire tests of backup. tests/wire/meson.build describes the table.
+rows = {
+}
