@@ -281,7 +281,7 @@ OWN_KEYS: list[Mapping[str, object]] = [
      "rollout": {"steps": "100%", "low_traffic": "wait", "hold_max": "1m", "healthy": "1s", "deadline": "1m", "batch": "50%", "watch": "1s", "warm": "50%",
                  "order": "start-first", "sticky": False, "fail": {"errors": "1%", "p99": "1s", "restarts": 1, "new_logs": False, "query": "sum(up)"}},
      "gateway": dict.fromkeys(("timeout", "try_timeout", "idle_timeout", "tunnel_timeout", "body_timeout"), "1s")},
-    {**PROCESS, "exclusive": True, "volumes": "own", "backup": {"prepare": "true", "dump": "true", "restore": "true"},
+    {**PROCESS, "exclusive": True, "volumes": "own", "backup": {"prepare": "true", "dump": "true", "restore": "true", "verify": "true", "covers": ".", "skip": True},
      "volume_group": {"volumes": "shop-staging-own", "require": "a=b", "memory": "1GiB", "cpu": 1}},
     {**PROCESS, "job": {"schedule": "0 0 * * *", "timezone": "UTC", "count": 1, "each_node": True, "parallel": 1, "retries": 1, "timeout": "1m"}},
     {"dir": ".", "static": {"spa": True, "base": "/docs", "immutable": "/assets"}},

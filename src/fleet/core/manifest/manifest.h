@@ -323,12 +323,16 @@ struct manifest_static {
     struct shape_list immutable; /* directories in which a file's content never changes */
 };
 
-/* Commands for off-site backups, which run inside the service. */
+/* How the service's volumes are backed up. The commands run inside the service. */
 struct manifest_backup {
     bool given;
+    bool skip;            /* the service's volumes need no backup */
     struct bytes prepare; /* runs before the files of a volume are copied */
-    struct bytes dump;    /* its output is stored in place of the first volume's files */
-    struct bytes restore; /* reads that output, in an instance whose first volume was empty */
+    struct bytes dump;    /* its output is stored in place of the database's files */
+    struct bytes restore; /* reads that output, in an instance that started without those files */
+    struct bytes verify;  /* queries a scratch instance that has loaded the dump */
+    /* the paths in the first volume that the dump replaces; "." is the whole volume */
+    struct shape_list covers;
     /* volumes for which the service gets the directory of their unfinished restore */
     struct shape_list staged;
 };

@@ -415,6 +415,10 @@ static const struct shape_field BACKUP_FIELDS[] = {
     {TEXT(_backup, restore, 3, OLD_COMMAND_MAX), PRIVATE},
     {FIELD(_backup, staged, 4, TEXTS), .items = MANIFEST_VOLUMES_MAX, .most = MANIFEST_NAME_MAX,
      .fault = manifest_validate_name},
+    {FIELD(_backup, skip, 5, FLAG), .level = LEVEL_FIFTH},
+    {TEXT(_backup, verify, 6, OLD_COMMAND_MAX), .level = LEVEL_FIFTH, PRIVATE},
+    {FIELD(_backup, covers, 7, TEXTS), .level = LEVEL_FIFTH, .items = OLD_ITEMS_MAX,
+     .most = PATH_BYTES_MAX, .fault = manifest_validate_covered_path},
 };
 static const struct shape BACKUP = SHAPE_OF(BACKUP_FIELDS);
 

@@ -165,6 +165,14 @@ const char *manifest_validate_writable(struct bytes text)
                  "trailing slash";
 }
 
+const char *manifest_validate_covered_path(struct bytes text)
+{
+    return bytes_eq_str(text, ".") || (is_normalized_path(text) && text.data[0] != '/')
+               ? NULL
+               : "expected \".\" for the whole volume, or a path inside it such as pgdata or "
+                 "db/app.sqlite, without \"..\" or a trailing slash";
+}
+
 static const char *validate_writable_dirs(const struct manifest *m)
 {
     if (m->writable.count > 0 && manifest_is_container(m)) {
@@ -252,6 +260,9 @@ const char *manifest_validate_volumes(const struct manifest *m)
     if ((m->backup.dump.len > 0) != (m->backup.restore.len > 0)) {
         return "backup.dump and backup.restore are required together: the second command reads the "
                "output of the first";
+    }
+    if (m->backup.dump.len == 0 && (m->backup.verify.len > 0 || m->backup.covers.count > 0)) {
+        return "backup.verify and backup.covers describe a dump, so they need backup.dump";
     }
     if (m->rollout.order == MANIFEST_ORDER_AUTO && !manifest_is_container(m)) {
         return "\"rollout.order: auto\" needs an image: choose start-first or stop-first";

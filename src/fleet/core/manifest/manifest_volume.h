@@ -48,6 +48,7 @@ static inline bool manifest_is_single_instance(const struct manifest *manifest)
 /* Return a message that says why one entry, or the list as a whole, is invalid; otherwise NULL. */
 shape_fault_fn manifest_validate_volume;
 shape_fault_fn manifest_validate_writable;
+shape_fault_fn manifest_validate_covered_path;
 const char *manifest_validate_volumes(const struct manifest *manifest);
 
 #endif
