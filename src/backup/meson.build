@@ -4,4 +4,5 @@ modules = [
   'control/backup_scheduler',
   'cli/archive_backup',
   'cli/offsite',
+  'cli/backups_cli',
 ]

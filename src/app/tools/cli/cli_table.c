@@ -2,6 +2,7 @@
 #include "cli/cli_table.h"
 
 #include "alerts_cli/alerts_cli.h"
+#include "backups_cli/backups_cli.h"
 #include "check/check.h"
 #include "cli/cli_priv.h"
 #include "cluster_cli/cluster_cli.h"
@@ -45,13 +46,13 @@ static const struct cli_table SERVERS_CLI = {.topics = {&CLI_AREA_SERVERS}};
 /* Where several tables have commands under the same topic, the help lists them in this order. */
 static const struct cli_table *const TABLES[] = {
     &CONSUL_CLI, &DISCOVERY_CLI, &QUEUE_CLI, &APP_CLI, &CLUSTER_UP_CLI, &CLUSTER_CLI, &FLEET_CLI, &GATEWAY_CLI,
-    &LOGS_CLI, &ALERTS_CLI, &TRACES_CLI, &KV_CLI, &ZOOKEEPER_CLI, &OFFSITE_CLI, &UI_CLI, &SERVERS_CLI,
+    &LOGS_CLI, &ALERTS_CLI, &TRACES_CLI, &KV_CLI, &ZOOKEEPER_CLI, &BACKUPS_CLI, &OFFSITE_CLI, &UI_CLI, &SERVERS_CLI,
 };
 
 /* The order of the topics in the help. */
 static const char *const TOPICS[] = {
     "start", "node", "cluster", "contexts", "deploy", "service-file", "volumes", "services", "gateway", "queue", "logs",
-    "keys", "tokens", "backup", "offsite", "migration", "shell", "console", "ports", "environment", "exit-codes",
+    "keys", "tokens", "backups", "backup", "offsite", "migration", "shell", "console", "ports", "environment", "exit-codes",
     "reasons",
 };
 

@@ -13,7 +13,7 @@
 
 #define SCHEDULE_TARGET "/v1/fleet/secrets/" SECRET_STORE_BACKUP_PATH
 
-static int prepare_and_run(struct offsite_command_context *o,
+static int prepare_and_run(struct offsite_command_context *o, const char *path,
                            int (*body)(struct offsite_command_context *o))
 {
     (void)signal(SIGPIPE, SIG_IGN);
@@ -26,25 +26,38 @@ static int prepare_and_run(struct offsite_command_context *o,
                     setenv("FLOTILLA_TOKEN", offsite_sprintf(o, "%s", client_token()), 1) == 0);
     CLIENT_TRY(offsite_make_temp_dir(o));
     if (body != offsite_init_repository) {
-        CLIENT_TRY(offsite_load_repository_file(o, o->work->words.at[0]));
+        CLIENT_TRY(offsite_load_repository_file(o, path));
         CLIENT_TRY(offsite_write_ssh_files(o));
     }
     return body(o);
 }
 
-/* Runs a command whose first argument is a repository file. */
-int offsite_run_with_repository(const struct cli_work *work,
-                                int (*body)(struct offsite_command_context *o))
+static int run_in_new_context(const struct cli_work *work, const char *path, size_t first_arg,
+                              int (*body)(struct offsite_command_context *o))
 {
     struct offsite_command_context o = {.work = work,
                                         .client = &work->client,
                                         .options = work->own,
+                                        .args = work->words.at + first_arg,
+                                        .arg_count = work->words.count - first_arg,
                                         .owned = json_array(),
                                         .secret_file = work->options.secret_file};
-    const int code = prepare_and_run(&o, body);
+    const int code = prepare_and_run(&o, path, body);
     offsite_remove_temp_dir(&o);
     json_decref(o.owned);
     return code;
+}
+
+int offsite_run_with_repository(const struct cli_work *work,
+                                int (*body)(struct offsite_command_context *o))
+{
+    return run_in_new_context(work, work->words.at[0], work->words.count > 0, body);
+}
+
+int offsite_run_with_key_file(const struct cli_work *work, const char *path,
+                              int (*body)(struct offsite_command_context *o))
+{
+    return run_in_new_context(work, path, 0, body);
 }
 
 /* ---- the schedule ---------------------------------------------------------------------------- */

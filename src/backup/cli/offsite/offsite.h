@@ -51,6 +51,8 @@ extern const char *const OFFSITE_CREDENTIALS[OFFSITE_CREDENTIAL_COUNT];
 
 struct offsite_options {
     struct cli_options common;
+    const char *key;    /* the repository file of a `flotilla backups` verb */
+    const char *output; /* the file on the caller's machine that gets a verb's standard output */
     const char *ssh_key;
     const char *known_hosts;
     const char *schedule;
@@ -72,6 +74,9 @@ struct offsite_command_context {
     const struct cli_work *work;
     const struct client *client;
     const struct offsite_options *options;
+    /* the positional arguments, without the repository file of a `flotilla offsite` command */
+    const char *const *args;
+    size_t arg_count;
     json_t *repository;     /* the contents of the repository file */
     const char *cluster_id; /* of the cluster that is being backed up */
     /* an array of everything that offsite_keep_json_until_exit was given */
@@ -226,6 +231,9 @@ int offsite_backup(struct offsite_command_context *o);
 /* Runs `body` for a command whose first argument is a repository file. */
 int offsite_run_with_repository(const struct cli_work *work,
                                 int (*body)(struct offsite_command_context *o));
+/* Runs `body` with the repository file `path`, or with the scheduler's variable if that is NULL. */
+int offsite_run_with_key_file(const struct cli_work *work, const char *path,
+                              int (*body)(struct offsite_command_context *o));
 int offsite_set_schedule(struct offsite_command_context *o);
 int offsite_list_backups(struct offsite_command_context *o);
 int offsite_verify_backup(struct offsite_command_context *o);

@@ -569,8 +569,8 @@ int offsite_restore_volumes(struct offsite_command_context *o)
     CLIENT_TRY(offsite_choose_backup(o, client_text(status, "cluster_id"), &id));
     CLIENT_TRY(offsite_read_backup_index(o, id, &index));
     CLIENT_TRY(offsite_api_get_json(o, CLI_VOLUMES, &volumes));
-    for (size_t i = 1; i < o->work->words.count; i++) {
-        CLIENT_TRY(add_argument_to_restore_plan(o, &plan, o->work->words.at[i], index, volumes));
+    for (size_t i = 0; i < o->arg_count; i++) {
+        CLIENT_TRY(add_argument_to_restore_plan(o, &plan, o->args[i], index, volumes));
     }
     warn_of_anonymous_data_on_lost_nodes(o, &plan, volumes);
     CLIENT_TRY(confirm_plan(o, &plan));

@@ -1,0 +1,85 @@
+/* Defines the `flotilla backups` commands. */
+#include "backups_cli/backups_cli.h"
+
+#define VERB(name, body)                                                                           \
+    static int name(const struct cli_work *work)                                                   \
+    {                                                                                              \
+        return backups_run_verb(work, body);                                                       \
+    }
+#define VERB_ACTION(...) CLI_ACTION_RUN_BY(backups_run_action, __VA_ARGS__)
+
+VERB(run_list, offsite_list_backups)
+VERB(run_now, offsite_backup)
+VERB(run_schedule, offsite_set_schedule)
+
+VERB(run_verify, offsite_verify_backup)
+
+VERB(run_restore, offsite_restore_volumes)
+
+/* clang-format off */
+#define AT(field) offsetof(struct offsite_options, field)
+#define FLAG_CONNECTION                                                                            \
+    {"secret-file", FLAG_TEXT, "FILE", "Cluster secret, for remote access without a token", AT(common.secret_file)}, \
+    {"addr", FLAG_TEXT, "[https://]HOST[:PORT]",                                                   \
+     "Node to connect to (default FLOTILLA_ADDR or 127.0.0.1:8500)", AT(common.addr)},             \
+    CLI_FLAG_TOKEN
+/* The flags that every verb has. */
+#define FLAGS_VERB                                                                                 \
+    {"key", FLAG_TEXT, "FILE", "Run on this machine, with the repository in this key file", AT(key)}, \
+    FLAG_CONNECTION
+#define FLAG_OUTPUT {"output", FLAG_TEXT, "FILE", "Write to this new file instead of standard output", AT(output)}
+#define FLAG_BACKUP {"backup", FLAG_TEXT, "ID", "Use this backup instead of the newest one", AT(backup)}, \
+                    {"cluster", FLAG_TEXT, "ID", "Use the newest backup of this cluster, in a shared repository", AT(cluster)}
+#define FLAG_WAIT   {"wait", FLAG_SECONDS, "DURATION", "Longest wait for a node or a service (default 15m)", AT(wait_s)}
+
+static const struct flag FLAGS_STATUS[] = {CLI_FLAGS_COMMON};
+static const struct flag FLAGS_PLAIN[] = {FLAGS_VERB};
+static const struct flag FLAGS_SCHEDULE[] = {
+    {"cron", FLAG_TEXT, "SCHEDULE", "Times of the backups, in UTC (at first \"" OFFSITE_SCHEDULE_DEFAULT "\")", AT(schedule)},
+    {"keep", FLAG_NUMBER, "N", "Number of complete backups to keep (at first 14, or as many as exist)", AT(keep)},
+    {"logs", FLAG_SWITCH, NULL, "Include logs, metrics and traces", AT(logs)},
+    FLAGS_VERB};
+
+static const struct flag FLAGS_VERIFY[] = {FLAG_BACKUP, FLAGS_VERB};
+
+static const struct flag FLAGS_RESTORE[] = {
+    {"node", FLAG_TEXT, "NODE", "Restore on this node (default: the volume's node)", AT(node)},
+    FLAG_BACKUP, FLAG_WAIT, CLI_FLAG_YES, FLAGS_VERB};
+
+static const struct cli_command COMMANDS[] = {
+    {"backups status", "", "Show the schedule, and the last good backup of each volume", "",
+     "  flotilla backups status\n",
+     FLAGS_OF(FLAGS_STATUS), CLI_ACTION(offsite_show_status, 0, 0)},
+    {"backups list", "", "List the backups", "",
+     "  flotilla backups list\n",
+     FLAGS_OF(FLAGS_PLAIN), VERB_ACTION(run_list, 0, 0)},
+    {"backups now", "", "Take a backup now, and wait for it",
+     "If a volume cannot be read, the backup keeps that volume's previous data, and the exit code is 1.\n",
+     "  flotilla backups now\n",
+     FLAGS_OF(FLAGS_PLAIN), VERB_ACTION(run_now, 0, 0)},
+    {"backups schedule", "", "Turn on scheduled backups, or change their settings",
+     "Settings without a flag keep their values. The cluster takes a backup at once.\n",
+     "  flotilla backups schedule --cron @hourly --keep 72\n",
+     FLAGS_OF(FLAGS_SCHEDULE), VERB_ACTION(run_schedule, 0, 0)},
+
+    {"backups verify", "", "Download and verify a backup", "",
+     "  flotilla backups verify\n",
+     FLAGS_OF(FLAGS_VERIFY), VERB_ACTION(run_verify, 0, 0)},
+
+    {"backups restore", "VOLUME...", "Restore volumes from their newest backup", "",
+     "  flotilla backups restore pgdata\n",
+     FLAGS_OF(FLAGS_RESTORE), VERB_ACTION(run_restore, 1, FLAGS_ANY_COUNT)},
+};
+
+static const struct cli_topic TOPIC = {"backups", "Backups of volumes and databases",
+    "A backup has the volumes and the cluster's state. The program restic stores it encrypted and\n"
+    "incrementally, on another node of the cluster or off-site. These commands run on a node, so your\n"
+    "computer needs neither restic nor a key file. With ACLs, all but backups status require a token\n"
+    "with acl = write and fleet = write.\n",
+    CLI_ROWS(COMMANDS)};
+
+const struct cli_table BACKUPS_CLI = {
+    .topics = {&TOPIC},
+    CLI_OPTIONS(offsite_options, .wait_s = 900, .idle_timeout_s = 3600)};
+
+/* clang-format on */

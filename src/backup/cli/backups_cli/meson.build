@@ -1,0 +1,4 @@
+cli_sources += files(
+  'backups_cli.c',
+  'backups_run.c',
+)
