@@ -283,6 +283,7 @@ OWN_KEYS: list[Mapping[str, object]] = [
      "gateway": dict.fromkeys(("timeout", "try_timeout", "idle_timeout", "tunnel_timeout", "body_timeout"), "1s")},
     {**PROCESS, "exclusive": True, "volumes": "own", "backup": {"prepare": "true", "dump": "true", "restore": "true", "verify": "true", "covers": ".", "skip": True},
      "volume_group": {"volumes": "shop-staging-own", "require": "a=b", "memory": "1GiB", "cpu": 1}},
+    {**PROCESS, "listen": "none", "volumes": "own", "backup": {"scratch": True}},
     {**PROCESS, "job": {"schedule": "0 0 * * *", "timezone": "UTC", "count": 1, "each_node": True, "parallel": 1, "retries": 1, "timeout": "1m"}},
     {"dir": ".", "static": {"spa": True, "base": "/docs", "immutable": "/assets"}},
     {"build": {"context": ".", "file": "Dockerfile", "target": "a", "args": {"A": "b"}}},

@@ -67,6 +67,7 @@ static const char *const KEYS[][2] = {
     {"backup.covers", "Paths in the first volume that the dump replaces, or . for all of it"},
     {"backup.skip", "Leave the service's volumes out of backups"},
     {"backup.staged", "Set by restores: volumes whose unfinished copy the service gets"},
+    {"backup.scratch", "Set by verifications: run without a network, on empty temporary volumes"},
     {"writable", "Directories below dir that an instance may write to"},
     {"release", "Command that runs once before each rollout, such as a database migration"},
     {"port", "Port at which other services reach this one"},

@@ -47,7 +47,7 @@ static enum err visit_release_volumes(void *context, const struct fleet_row *row
     const char *reason = NULL;
     arena_reset(&walk->arena);
     if (manifest_load(row->release.manifest, &walk->arena, &walk->manifest, &reason) != ERR_OK ||
-        walk->manifest.volumes.count == 0) {
+        walk->manifest.volumes.count == 0 || walk->manifest.backup.scratch) {
         return ERR_OK;
     }
     walk->release = row->number;

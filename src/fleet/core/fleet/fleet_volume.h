@@ -29,12 +29,14 @@ enum fleet_volume_operation {
     FLEET_VOLUME_DELETED
 };
 
-/* True if an instance with this role and `task` gets the real volumes of its manifest. Tests do
- * not, but the release command does, which is a FLEET_GATE with a `task` other than 0. */
+/* True if an instance with this role and `task` gets the real volumes of its manifest. Tests
+ * and scratch copies do not. The release command does, which is a FLEET_GATE whose `task` is not
+ * 0. */
 static inline bool fleet_role_uses_real_volumes(const struct manifest *manifest, uint32_t role,
                                                 uint32_t task)
 {
-    return manifest->volumes.count > 0 && (role != FLEET_GATE || task != 0) && role != FLEET_SMOKE;
+    return manifest->volumes.count > 0 && !manifest->backup.scratch &&
+           (role != FLEET_GATE || task != 0) && role != FLEET_SMOKE;
 }
 
 /* Returns the directory that an instance gets for the volume `name`. Its node is 0 if there is

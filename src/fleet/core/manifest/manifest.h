@@ -335,6 +335,9 @@ struct manifest_backup {
     struct shape_list covers;
     /* volumes for which the service gets the directory of their unfinished restore */
     struct shape_list staged;
+    /* True for a copy that verifies a backup. It has no network, and gets empty temporary
+     * directories in place of its volumes. */
+    bool scratch;
 };
 
 /* What the services of one file that are connected by shared volumes need from their node. This is

@@ -419,6 +419,7 @@ static const struct shape_field BACKUP_FIELDS[] = {
     {TEXT(_backup, verify, 6, OLD_COMMAND_MAX), .level = LEVEL_FIFTH, PRIVATE},
     {FIELD(_backup, covers, 7, TEXTS), .level = LEVEL_FIFTH, .items = OLD_ITEMS_MAX,
      .most = PATH_BYTES_MAX, .fault = manifest_validate_covered_path},
+    {FIELD(_backup, scratch, 8, FLAG), .level = LEVEL_FIFTH},
 };
 static const struct shape BACKUP = SHAPE_OF(BACKUP_FIELDS);
 

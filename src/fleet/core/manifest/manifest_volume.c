@@ -264,6 +264,13 @@ const char *manifest_validate_volumes(const struct manifest *m)
     if (m->backup.dump.len == 0 && (m->backup.verify.len > 0 || m->backup.covers.count > 0)) {
         return "backup.verify and backup.covers describe a dump, so they need backup.dump";
     }
+    if (m->backup.scratch &&
+        (m->listen != MANIFEST_LISTEN_NONE || m->exclusive ||
+         m->needs.count + m->offer.count + m->aliases.count + m->backup.staged.count > 0 ||
+         m->release.len + m->test.gate.len + m->sidecar_of.len > 0)) {
+        return "backup.scratch requires \"listen: none\", and excludes needs, offer, aliases, "
+               "exclusive, release, test, sidecar_of and backup.staged";
+    }
     if (m->rollout.order == MANIFEST_ORDER_AUTO && !manifest_is_container(m)) {
         return "\"rollout.order: auto\" needs an image: choose start-first or stop-first";
     }

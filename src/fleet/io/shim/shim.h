@@ -136,6 +136,9 @@ struct shim_spec {
     struct bytes volume_writer; /* see `writer` in struct volume_owner_options */
     bool volumes_in_data;       /* true if the volumes are in the data directory */
     uint64_t disk_limit;        /* bytes that the instance's files may take; 0 for no limit */
+    /* True if the instance must not reach, or be reached by, anything outside of it. It starts only
+     * if the shim runs as root, and the disk has `disk_limit` bytes to spare. */
+    bool is_scratch;
 
     /* An earlier spawner ignores the following members. */
     uint64_t disk_reserve; /* the node's reserve in bytes (disk_budget.h); 0 for the default */
