@@ -3,6 +3,7 @@ modules = [
   'core/backup_record',
   'control/backup_scheduler',
   'cli/archive_backup',
+  'cli/state_backup',
   'cli/offsite',
   'cli/backups_cli',
 ]

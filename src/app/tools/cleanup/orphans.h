@@ -26,11 +26,6 @@ void orphans_stop_in_dir(int shims_dir);
  * shim or this user may not inspect it. */
 bool orphans_identify_shim(pid_t pid, char ret_name[SHIM_NAME_MAX + 1], char ret_dir[PATH_MAX]);
 
-/* Records the storage ID that `node` had in the backup, in the data directory that is being
- * restored. Fails like disk_replace. */
-ERR_CHECKED enum err orphans_note_predecessor(struct disk *disk, const struct raft_config *members,
-                                              raft_node_id node, struct err_note *note);
-
 /* Runs the orphan monitor and never returns if this process was started as a monitor; otherwise
  * returns immediately. Call it first in main. */
 void orphans_monitor_main(int argc, char **argv);

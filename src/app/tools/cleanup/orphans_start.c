@@ -11,6 +11,7 @@
 #include "log/log.h"
 #include "mem/mem.h"
 #include "node/node_ext.h"
+#include "recover/recover.h"
 #include "shim/shim.h"
 #include "text/text.h"
 
@@ -26,9 +27,8 @@
 #include <unistd.h>
 
 /* file with the former storage ID (u64); removed at the first start */
-#define PREDECESSOR_FILE "predecessor"
-#define SHIM_NAME        "flotilla-shim"
-#define DELETED          " (deleted)"
+#define SHIM_NAME "flotilla-shim"
+#define DELETED   " (deleted)"
 
 enum {
     ORPHANS_MAX = 64 * 1024,
@@ -41,7 +41,7 @@ struct data_dir_info {
     bool is_held;
     struct identity identity; /* zeroed if the directory has no identity */
     struct node_peers peers;
-    uint64_t predecessor; /* storage ID from PREDECESSOR_FILE; 0 if there is none */
+    uint64_t predecessor; /* storage ID from RECOVER_PREDECESSOR_FILE; 0 if there is none */
 };
 
 struct orphaned_shim_search {
@@ -52,18 +52,6 @@ struct orphaned_shim_search {
     struct data_dir_info other;
     struct buf found; /* a pidfd for each orphan that was signaled */
 };
-
-enum err orphans_note_predecessor(struct disk *disk, const struct raft_config *members,
-                                  raft_node_id node, struct err_note *note)
-{
-    const struct raft_member *member = raft_config_find(members, node);
-    uint8_t content[sizeof(uint64_t)];
-    if (member == NULL) {
-        return ERR_OK;
-    }
-    put_u64(content, member->storage_id);
-    return disk_replace(disk, PREDECESSOR_FILE, bytes_of(content, sizeof(content)), note);
-}
 
 /* Reads a data directory's identity, peers and predecessor into `ret_dir`. Fields that cannot be
  * read stay zero. */
@@ -85,7 +73,7 @@ static void read_data_dir_identity_and_peers(const char *path, struct data_dir_i
     if (node_peer_file_read(disk, &ret_dir->peers, NULL) != ERR_OK) {
         ret_dir->peers.count = 0;
     }
-    if (disk_read_all(disk, PREDECESSOR_FILE, &content, NULL) == ERR_OK &&
+    if (disk_read_all(disk, RECOVER_PREDECESSOR_FILE, &content, NULL) == ERR_OK &&
         content.len == sizeof(uint64_t)) {
         ret_dir->predecessor = get_u64(content.data);
     }
@@ -325,7 +313,7 @@ void orphans_stop(const struct node_cfg *cfg)
     }
     if (search->own.predecessor != 0) {
         char path[PATH_MAX];
-        (void)snprintf(path, sizeof(path), "%s/" PREDECESSOR_FILE, cfg->data_dir);
+        (void)snprintf(path, sizeof(path), "%s/" RECOVER_PREDECESSOR_FILE, cfg->data_dir);
         (void)unlink(path);
     }
     buf_done(&search->found);

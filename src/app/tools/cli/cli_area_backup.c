@@ -1,8 +1,14 @@
 /* Defines the commands of the help area "backup" (backup and repair), with their flags and help
  * texts. */
-#include "cli/cli_backup.h"
+#include "app_machine/app_machine.h"
 #include "cli/cli_priv.h"
 #include "cli/cli_table.h"
+#include "state_backup/cli_backup.h"
+
+static int verify_snapshot(const struct cli_call *call)
+{
+    return cli_snapshot_verify(call, &APP_MACHINE);
+}
 
 /* clang-format off */
 static const struct flag FLAGS_WAL_DUMP[] = {
@@ -120,7 +126,7 @@ static const struct cli_command COMMANDS[] = {
      "Exit codes: 0 restorable; 1 corrupt, incomplete or unreadable; 2 usage error.\n",
      "  flotilla snapshot verify /var/backups/flotilla\n"
      "  flotilla snapshot verify backups/flotilla-20260101T000000Z.snap\n",
-     NO_FLAGS, .run = cli_snapshot_verify},
+     NO_FLAGS, .run = verify_snapshot},
     {"snapshot inspect", "FILE_OR_DIR", "Verify snapshot files and show their contents",
      "FILE_OR_DIR is a snapshot file, a directory of snapshot files, or a node's data directory. The\n"
      "command changes nothing. It reads every byte and verifies checksums, order, counts and the\n"

@@ -28,18 +28,6 @@ struct cli_files_options {
 
 #define CLI_FILES_DEFAULTS {.to = UINT64_MAX, .limit = UINT64_MAX}
 
-struct cli_recover_options {
-    const char *data;
-    uint64_t id;
-    bool accept;
-    bool yes;
-    const char *addr; /* address of a node of a running cluster */
-    const char *context;
-    const char *token_file;
-    const char *secret_file;
-    uint64_t timeout_s;
-};
-
 struct cli_doctor_options {
     const char *config;
     const char *backups;
@@ -50,8 +38,6 @@ struct cli_doctor_options {
 int cli_changes(const struct cli_work *work);
 int cli_wal_dump(const struct cli_call *call);
 int cli_snapshot_inspect(const struct cli_call *call);
-int cli_snapshot_save(const struct cli_call *call);
-int cli_snapshot_restore(const struct cli_call *call);
 int cli_recover(const struct cli_call *call);
 int cli_server(const struct cli_call *call);
 int cli_upgrade(const struct cli_call *call);

@@ -11,6 +11,7 @@
 #include "payloads/payloads_node.h"
 #include "process/process.h"
 #include "recover/recover.h"
+#include "state_backup/cli_backup.h"
 #include "store/snapshot_file.h"
 #include "store/store.h"
 

@@ -667,3 +667,15 @@ enum err recover_found(struct loop *loop, struct disk *disk, const struct recove
     }
     return err;
 }
+
+enum err recover_note_predecessor(struct disk *disk, const struct raft_config *members,
+                                  raft_node_id node, struct err_note *note)
+{
+    const struct raft_member *member = raft_config_find(members, node);
+    uint8_t content[sizeof(uint64_t)];
+    if (member == NULL) {
+        return ERR_OK;
+    }
+    put_u64(content, member->storage_id);
+    return disk_replace(disk, RECOVER_PREDECESSOR_FILE, bytes_of(content, sizeof(content)), note);
+}

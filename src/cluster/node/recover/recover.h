@@ -130,4 +130,11 @@ ERR_CHECKED enum err recover_found(struct loop *loop, struct disk *disk,
                                    const struct recover_backup *backup, const uint64_t random[2],
                                    uint64_t *ret_cluster_id, struct err_note *note);
 
+#define RECOVER_PREDECESSOR_FILE "predecessor"
+
+/* Records the storage ID that `node` had in the backup, in the data directory that is being
+ * restored. Fails like disk_replace. */
+ERR_CHECKED enum err recover_note_predecessor(struct disk *disk, const struct raft_config *members,
+                                              raft_node_id node, struct err_note *note);
+
 #endif

@@ -1,8 +1,11 @@
-/* Backup functions shared by `flotilla snapshot save` and `flotilla backup`. Private to the CLI. */
-#ifndef CLI_CLI_BACKUP_H
-#define CLI_CLI_BACKUP_H
+/* Backups of the replicated state: `flotilla backup`, and `snapshot save`, `verify` and
+ * `restore`. */
+#ifndef STATE_BACKUP_CLI_BACKUP_H
+#define STATE_BACKUP_CLI_BACKUP_H
 
 #include "cli_common/cli_common.h"
+
+struct machine_table;
 
 enum {
     CLI_BACKUP_TIMEOUT_S = 3600
@@ -14,6 +17,19 @@ struct cli_backup_options {
     const char *token_file;
     const char *secret_file;
     uint64_t keep;
+    uint64_t timeout_s;
+};
+
+/* The flag values of `flotilla snapshot restore` and `flotilla recover`. */
+struct cli_recover_options {
+    const char *data;
+    uint64_t id;
+    bool accept;
+    bool yes;
+    const char *addr; /* address of a node of a running cluster */
+    const char *context;
+    const char *token_file;
+    const char *secret_file;
     uint64_t timeout_s;
 };
 
@@ -40,6 +56,9 @@ int cli_backup_groups(const struct client *client, bool stale, int fd, uint64_t 
 bool cli_backup_find_newest(const char *dir_path, char *dest, size_t size);
 
 int cli_backup(const struct cli_call *call);
-int cli_snapshot_verify(const struct cli_call *call);
+int cli_snapshot_save(const struct cli_call *call);
+int cli_snapshot_restore(const struct cli_call *call);
+/* `machine` describes the rows of all subsystems. */
+int cli_snapshot_verify(const struct cli_call *call, const struct machine_table *machine);
 
 #endif

@@ -10,7 +10,7 @@
  *      killed command.
  *   5. Without --keep, the number of backups does not drop, because another command may have
  *      chosen it. */
-#include "cli/cli_backup.h"
+#include "state_backup/cli_backup.h"
 
 #include "archive_backup/archive_backup.h"
 #include "cli_common/cli_progress.h"

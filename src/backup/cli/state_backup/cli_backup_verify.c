@@ -3,14 +3,13 @@
  * The command checks every checksum and stream message, decodes every row as a restore does, loads
  * each part into a temporary store as a starting node does, and checks that the data groups and
  * archives that the state names are present. It opens no socket and starts no process. */
-#include "app_machine/app_machine.h"
 #include "archive_backup/archive_backup.h"
-#include "cli/cli_backup.h"
 #include "cli_common/cli_progress.h"
 #include "file_tree/file_tree.h"
 #include "group/group.h"
 #include "payloads/payloads_backup.h"
 #include "restore/restore_rows.h"
+#include "state_backup/cli_backup.h"
 #include "store/store.h"
 #include "stream/stream.h"
 
@@ -32,8 +31,9 @@ enum {
 
 struct backup_verification {
     const struct client *client; /* only for messages */
-    const char *given_path;      /* the backup file, which has the archives beside it */
-    const char *path;            /* the same in Flotilla's format; see cli_with_bare_file */
+    const struct machine_table *machine;
+    const char *given_path; /* the backup file, which has the archives beside it */
+    const char *path;       /* the same in Flotilla's format; see cli_with_bare_file */
     char scratch[SCRATCH_PATH_MAX];
     struct snapshot_dir *scratch_dir;
     struct store *store;
@@ -138,7 +138,7 @@ static enum err verify_part(struct backup_verification *self,
     const struct snapshot_rows rows = {.row = check_row_is_restorable, .context = self};
     struct snapshot_info info;
     cli_progress_step(0, "verifying part %u of %u of the backup", number + 1, self->parts.count);
-    restore_rows_init(&self->rows, &APP_MACHINE);
+    restore_rows_init(&self->rows, self->machine);
     const enum err err = payloads_backup_read(from, &rows, NULL, &info, &self->note);
     restore_rows_done(&self->rows);
     TRY(err);
@@ -258,7 +258,7 @@ static int verify_backup(void *context, const char *path)
     return code;
 }
 
-int cli_snapshot_verify(const struct cli_call *call)
+int cli_snapshot_verify(const struct cli_call *call, const struct machine_table *machine)
 {
     char newest[PATH_MAX];
     struct cli_options options = {0};
@@ -279,7 +279,7 @@ int cli_snapshot_verify(const struct cli_call *call)
         }
         path = newest;
     }
-    struct backup_verification self = {.client = &(struct client){.command = call->title},
-                                       .given_path = path};
+    struct backup_verification self = {
+        .client = &(struct client){.command = call->title}, .machine = machine, .given_path = path};
     return cli_with_bare_file(call, path, verify_backup, &self);
 }

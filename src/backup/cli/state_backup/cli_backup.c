@@ -1,14 +1,12 @@
 /* flotilla snapshot save and restore: a backup over the API, and back; or a new cluster made of it.
  *
- * Place: app/cli. Save streams GET /v1/snapshot into FILE.part, verifies every byte of it with the
+ * Save streams GET /v1/snapshot into FILE.part, verifies every byte of it with the
  * reader that a node uses, and only then gives it its name. Restore sends the file to a node (PUT
  * /v1/snapshot), or is offline, over node/recover (docs/adr/0006-backup-and-restore.md). Memory is
  * bounded in all: one piece, or the system's pages of the file. */
-#include "cli/cli_backup.h"
+#include "state_backup/cli_backup.h"
 
 #include "archive_backup/archive_backup.h"
-#include "cleanup/orphans.h"
-#include "cli/cli_priv.h"
 #include "cli_common/cli_dump.h"
 #include "cli_common/cli_progress.h"
 #include "disk/disk.h"
@@ -494,7 +492,7 @@ static enum err found(const struct offline_restore *job, const char *path,
                                       note);
     }
     if (err == ERR_OK) {
-        err = orphans_note_predecessor(disk_loop_base(disk), &whole->backup.meta.config,
+        err = recover_note_predecessor(disk_loop_base(disk), &whole->backup.meta.config,
                                        whole->backup.node, note);
     }
     if (err == ERR_OK) {

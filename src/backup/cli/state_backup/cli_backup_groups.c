@@ -3,9 +3,9 @@
  *
  * Each group's state is a separate snapshot file, downloaded in chunks from the one node that the
  * command is connected to. A list of the parts ends the backup (see snapshot_file.h). */
-#include "cli/cli_backup.h"
 #include "cli_common/cli_progress.h"
 #include "file/file.h"
+#include "state_backup/cli_backup.h"
 #include "store/snapshot_file.h"
 #include "text/text.h"
 
