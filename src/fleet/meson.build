@@ -23,6 +23,7 @@ modules = [
   'io/cgroup',
   'io/container',
   'io/layers',
+  'io/sandbox',
   'io/shared_growth',
   'io/shim',
   'io/static_server',

@@ -1,3 +1,4 @@
 # Wire tests of backup. tests/wire/meson.build describes the table.
 rows = {
+  'wire_scratch': {'timeout': 300},
 }

@@ -10,6 +10,7 @@
 #include "cluster_clock/cluster_clock.h"
 #include "fleet/fleet_anonymous.h"
 #include "lifecycle/lifecycle_worker.h"
+#include "manifest/manifest_scratch.h"
 #include "member/member.h"
 #include "volume/volume.h"
 
@@ -378,6 +379,10 @@ static enum err find_deployed_service_problems(void *context, const struct fleet
     struct fleet_row other;
     if (row->service.stopped) {
         return ERR_OK;
+    }
+    TRY(read_row_or_zero(&of, FLEET_RELEASE, of.service.last_release, &other));
+    if (manifest_is_scratch(other.release.manifest)) {
+        return ERR_OK; /* the verification reports what happens to its copy */
     }
     TRY(read_row_or_zero(&of, FLEET_DEPLOYMENT, 0, &other));
     of.deployment = other.deployment;

@@ -190,7 +190,7 @@ bool supervised_container_prepare_volumes(struct supervised_instance *it)
     struct supervisor *s = it->supervisor;
     const struct node_cfg *cfg = node_config(s->controller.node);
     if (it->memo.role != FLEET_SERVER || !manifest_is_container(&it->manifest) ||
-        node_level(s->controller.node) < LEVEL_FOURTH) {
+        it->manifest.backup.scratch || node_level(s->controller.node) < LEVEL_FOURTH) {
         return true;
     }
     struct err_note note = {{0}};
@@ -241,7 +241,8 @@ static enum err add_volumes_and_tmpfs(struct supervised_instance *it,
     if (all.len > 0 && anonymous_volumes_fill_spec(&it->anonymous, all, lists->arena, spec)) {
         spec->volume_writer = has_named ? spec->volume_writer : bytes_of_str(it->key.name);
         err = supervisor_choose_volume_location(it->supervisor, &spec->volumes_in_data, note);
-    } else if (it->manifest.container.read_only && it->memo.role != FLEET_SERVER) {
+    } else if (it->manifest.container.read_only &&
+               (it->memo.role != FLEET_SERVER || spec->is_scratch)) {
         write_raw(&lists->writer, all);
     }
     buf_done(&paths);

@@ -11,6 +11,9 @@ void supervised_record_eviction(struct supervised_instance *it, struct bytes rea
 {
     struct recent_eviction *all = it->supervisor->evictions;
     struct recent_eviction *slot = all;
+    if (it->manifest.backup.scratch) {
+        return; /* the verification reports the reason */
+    }
     for (size_t i = 0; i < SUPERVISOR_EVICTIONS_KEPT; i++) {
         if (strcmp(all[i].key.name, it->key.name) == 0) {
             slot = &all[i];

@@ -159,10 +159,15 @@ static void add_identity_variables(struct launch_context *launch)
     add_formatted_variable(launch, "INSTANCE=%.*s", BYTES_PRINT(it->id));
     add_formatted_variable(launch, "RELEASE=%u", it->memo.release);
     add_formatted_variable(launch, "NODE=%s", node_config(s->controller.node)->name);
+    if (it->manifest.container.port_variables && it->manifest.backup.scratch &&
+        manifest_is_container(&it->manifest)) {
+        add_formatted_variable(launch, "PORT=%u", (unsigned)supervised_usual_port(launch->it));
+    }
     if (it->manifest.container.port_variables) {
         add_formatted_variable(launch, "HOST=%s",
-                               it->memo.mapped_count > 0 ? "0.0.0.0"
-                                                         : net_ip_format(&s->host, host));
+                               it->memo.mapped_count > 0     ? "0.0.0.0"
+                               : it->manifest.backup.scratch ? "127.0.0.1"
+                                                             : net_ip_format(&s->host, host));
     }
 }
 
@@ -682,7 +687,8 @@ static struct shim_spec build_shim_spec(struct launch_context *launch)
         .user = m->user,
         .service = bytes_of_str(it->memo.has_own_user ? it->key.name : ""),
         .dir = bytes_of_str(it->dir != NULL ? it->dir : ""),
-        .private_tmp = m->user.len > 0 || (m->private_tmp && it->memo.has_own_user),
+        .private_tmp =
+            m->user.len > 0 || m->backup.scratch || (m->private_tmp && it->memo.has_own_user),
         .variables = get_launch_env_variables(launch),
         .variable_count = launch->count,
         .sockets = launch->sockets,
@@ -690,6 +696,7 @@ static struct shim_spec build_shim_spec(struct launch_context *launch)
         .limits = {m->limit.cpu, m->limit.cpu_max, m->limit.memory, m->limit.pids},
         .files = m->limit.files,
         .disk_limit = m->limit.disk,
+        .is_scratch = m->backup.scratch,
         .disk_reserve = read_disk_reserve(it->supervisor),
         .node_memory = it->supervisor->cfg.memory,
         .writable = list_writable_dirs(launch),

@@ -286,6 +286,13 @@ static uint16_t find_main_port(const struct manifest *m, const struct image_stri
     return m->port != 0 ? (uint16_t)m->port : lowest != 0 ? lowest : named;
 }
 
+uint16_t supervised_usual_port(struct supervised_instance *it)
+{
+    const struct image_config *image = supervised_image_config(it);
+    const uint16_t main = image != NULL ? find_main_port(&it->manifest, &image->ports) : 0;
+    return main != 0 ? main : MANIFEST_DEFAULT_PORT;
+}
+
 /* Lists the container's ports in its memo: $PORT, the ports of `ports`, then the exposed ports. A
  * container without ports gets one entry, for its slot. */
 static bool list_container_ports(struct supervised_instance *it, size_t listed)
@@ -493,7 +500,8 @@ struct bytes supervised_container_peer_address(struct supervised_instance *it, s
         !net_addr_is_loopback(&addr)) {
         return address;
     }
-    const uint16_t main = find_main_port(&it->manifest, &supervised_image_config(it)->ports);
+    const struct image_config *image = supervised_image_config(it);
+    const uint16_t main = image != NULL ? find_main_port(&it->manifest, &image->ports) : 0;
     (void)snprintf(dest, NET_ADDR_TEXT_MAX, NETPLAN_IP ":%d",
                    NETPLAN_IP_PRINT(NETPLAN_CONTAINERS | net_addr_port(&addr)),
                    main != 0 ? main : MANIFEST_DEFAULT_PORT);

@@ -240,4 +240,7 @@ void supervisor_schedule_network_plan(struct supervisor *s);
 const struct net_addr *supervisor_dependency_listener(const struct supervisor *s,
                                                       struct bytes need);
 
+/* Returns $PORT for a scratch container, which has all ports to itself. */
+uint16_t supervised_usual_port(struct supervised_instance *it);
+
 #endif

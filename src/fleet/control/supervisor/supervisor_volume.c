@@ -418,7 +418,8 @@ static enum err add_volumes_to_spec(const struct supervised_instance *it,
     const bool are_real = fleet_role_uses_real_volumes(m, it->memo.role, it->memo.task);
     spec->volumes = texts->volumes;
     /* A test in a container sees the image's own directory. */
-    spec->volume_count = are_real || !manifest_is_container(m) ? m->volumes.count : 0;
+    spec->volume_count =
+        are_real || m->backup.scratch || !manifest_is_container(m) ? m->volumes.count : 0;
     for (uint32_t i = 0; i < spec->volume_count; i++) {
         const struct manifest_volume volume = manifest_volume_at(m, i);
         texts->directories[i][0] = '\0';

@@ -2,6 +2,9 @@
  * manifest_volume.h. */
 #include "manifest/manifest_volume.h"
 
+#include "manifest/manifest_project.h"
+#include "manifest/manifest_scratch.h"
+
 #define LISTED_TWICE "\"volumes\" lists a name or a path twice"
 
 /* Returns the text up to `separator`, and removes both from `*rest`. */
@@ -281,4 +284,17 @@ const char *manifest_validate_volumes(const struct manifest *m)
         }
     }
     return validate_writable_dirs(m);
+}
+
+bool manifest_is_scratch(struct bytes row)
+{
+    struct arena arena;
+    struct manifest manifest;
+    const char *reason = NULL;
+    manifest_arena_init(&arena);
+    const bool is_scratch = manifest_row_has(row, offsetof(struct manifest, backup), NULL) &&
+                            manifest_load(row, &arena, &manifest, &reason) == ERR_OK &&
+                            manifest.backup.scratch;
+    arena_done(&arena);
+    return is_scratch;
 }

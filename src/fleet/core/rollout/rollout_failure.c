@@ -49,7 +49,15 @@ static struct bytes find_instance_failure(struct rollout_service_evaluation *eva
     for (const struct rollout_instance *instance = eval->instances; instance != NULL;
          instance = instance->next) {
         if (instance->release != eval->candidate || instance->row.role != FLEET_SERVER ||
-            instance->row.desired == FLEET_GONE || lifecycle_has_completed(&instance->report)) {
+            instance->row.desired == FLEET_GONE) {
+            continue;
+        }
+        /* A replacement for a scratch instance would lack the data that was loaded. */
+        if (eval->candidate->manifest->backup.scratch &&
+            (rollout_has_ended(instance) || rollout_is_lost(instance))) {
+            return rollout_describe_instance(eval, instance);
+        }
+        if (lifecycle_has_completed(&instance->report)) {
             continue;
         }
         if (rollout_has_ended(instance) && rollout_exited_by_own_fault(instance)) {

@@ -329,7 +329,7 @@ enum err container_start(const struct container *container,
     TRY(run_runtime(container, run, "create", note));
     TRY(read_init_pid(&init, note));
     TRY(check_program_exists(container, init, run->argv[0], note));
-    if (container->spec->network_pid == 0) {
+    if (container->spec->network_pid == 0 && container->network_slot != 0) {
         TRY(veth_create_container_link(container->home, container->network_slot, init, note));
     }
     const struct stat runtime = container_stat_executable(init);

@@ -60,9 +60,9 @@ struct container {
     int dir;             /* the release's files; -1 if it has none */
     const struct cgroup *cgroup;
     const struct cgroup_limits *limits;
-    uint32_t files;        /* limit on open files; 0 for the default */
-    uint32_t network_slot; /* see veth.h */
-    char **variables;      /* NAME=VALUE, terminated by NULL; HOME is added if it is missing */
+    uint32_t files; /* limit on open files; 0 for the default */
+    uint32_t network_slot; /* 0 for a container without a network */ /* see veth.h */
+    char **variables; /* NAME=VALUE, terminated by NULL; HOME is added if it is missing */
     struct container_secret *secrets;
     size_t secret_count;
     struct container_volume *volumes;

@@ -201,8 +201,10 @@ static enum err write_host_names(const struct container *container, const char *
  * its address would otherwise announce that of its service. */
 static enum err write_hosts(const struct container *container, struct buf *to)
 {
-    char address[VETH_ADDRESS_MAX];
-    veth_address_text(container->network_slot, address);
+    char address[VETH_ADDRESS_MAX] = "127.0.0.1";
+    if (container->network_slot != 0) {
+        veth_address_text(container->network_slot, address);
+    }
     TRY(buf_printf(to, "127.0.0.1\tlocalhost\n::1\tlocalhost ip6-localhost ip6-loopback\n"));
     TRY(write_host_names(container, NULL, to));
     TRY(buf_printf(to, "%s\t%.*s\n", address, BYTES_PRINT(container->spec->hostname)));

@@ -71,7 +71,7 @@ enum err container_monitor_prepare(struct instance_context *context,
         .cgroup = &context->cgroup,
         .limits = &spec->limits,
         .files = spec->files,
-        .network_slot = spec->network_slot,
+        .network_slot = spec->is_scratch ? 0 : spec->network_slot,
         .variables = mem_alloc_array(
             spec->variable_count + spec->volume_count + DEFAULT_VARIABLES + 1, sizeof(char *)),
         .secrets = mem_alloc_array(spec->variable_count, sizeof(struct container_secret)),

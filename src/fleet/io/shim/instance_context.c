@@ -7,6 +7,7 @@
 #include "file/file.h"
 #include "mem/mem.h"
 #include "process/machine.h"
+#include "sandbox/sandbox.h"
 #include "text/text.h"
 
 #include <dirent.h>
@@ -251,6 +252,34 @@ static enum err check_open_files_limit(uint32_t wanted, struct err_note *note)
                               wanted, (uintmax_t)files.rlim_max);
 }
 
+/* ---- scratch instances ----------------------------------------------------------------------- */
+
+static enum err check_scratch_is_possible(const struct instance_context *context,
+                                          struct err_note *note)
+{
+    if (geteuid() != 0 || !state_prepare_services_dir()) {
+        return err_note_set(note, ERR_DENIED,
+                            "the node cannot run a service without a network: start its server as "
+                            "root");
+    }
+    return disk_guard_check_limit_fits(context, note);
+}
+
+/* The shim itself leaves the network, so that probes and exec sessions are cut off too. */
+static enum err isolate_scratch_process(const struct instance_context *context,
+                                        struct err_note *note)
+{
+    if (context->mount_fds.count != MOUNT_FDS || context->spec.socket_count > 0) {
+        return err_note_set(note, ERR_DENIED,
+                            "the node cannot make its files read-only for the service, which "
+                            "requires Linux 5.12 and mount namespaces");
+    }
+    return sandbox_leave_network()
+               ? ERR_OK
+               : err_note_set(note, ERR_DENIED, "the node cannot create a network namespace: %s",
+                              strerrordesc_np(errno));
+}
+
 enum err instance_context_init(struct instance_context *context,
                                const struct spawner_user_and_runtime_options *privileges,
                                const struct wire_passed_fds *fds, struct err_note *note)
@@ -260,7 +289,11 @@ enum err instance_context_init(struct instance_context *context,
     TRY(read_spec(context, fds, note));
     context->volumes = mem_alloc_array(context->spec.volume_count, sizeof(*context->volumes));
     TRY(check_open_files_limit(context->spec.files, note));
+    TRY(context->spec.is_scratch ? check_scratch_is_possible(context, note) : ERR_OK);
     if (container_spec_is_set(&context->spec.container)) {
+        if (context->spec.is_scratch) {
+            state_directory_create(context); /* for its volumes; the user is still root */
+        }
         TRY(container_monitor_prepare(context, privileges, note));
         TRY(volumes_attach(context, privileges->owner, note));
         return instance_context_apply_limits(context, note);
@@ -270,7 +303,8 @@ enum err instance_context_init(struct instance_context *context,
     state_directory_create(context);
     TRY(volumes_attach(context, privileges->owner, note));
     TRY(instance_context_apply_limits(context, note));
-    return mount_namespace_prepare(context, note);
+    TRY(mount_namespace_prepare(context, note));
+    return context->spec.is_scratch ? isolate_scratch_process(context, note) : ERR_OK;
 }
 
 void instance_clean_up(const char *tag)

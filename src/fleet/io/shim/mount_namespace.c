@@ -13,6 +13,7 @@
 
 #include "mem/mem.h"
 #include "netplan/netplan.h"
+#include "sandbox/sandbox.h"
 #include "writable/writable.h"
 
 #include <errno.h>
@@ -194,6 +195,9 @@ static bool build_mount_namespace(const struct instance_context *context,
         service_user_add_to_passwd(context);
     }
     mount_hosts_file(hosts);
+    if (context->spec.is_scratch && !sandbox_seal_files(context->state)) {
+        return false;
+    }
     int root = open("/", STEP_FLAGS);
     int space = open("/proc/self/ns/mnt", O_RDONLY | O_CLOEXEC);
     *ret_mount_fds = (struct wire_passed_fds){{space, root, has_dir ? tree : root}, MOUNT_FDS};

@@ -50,11 +50,11 @@ static clk_ns next_check_time(uint64_t ms)
 /* ---- the disk -------------------------------------------------------------------------------- */
 
 /* An unknown amount has a reserve of 0, with which nothing is evicted. */
-static void read_free_space(const struct instance_context *context,
+static void read_free_space(const struct instance_context *context, const char *path,
                             struct eviction_free_disk_space ret_space[GUARD_UNITS])
 {
     struct statvfs disk = {0};
-    (void)statvfs(".", &disk);
+    (void)statvfs(path, &disk);
     const uint64_t given = context->spec.disk_reserve;
     const uint64_t size = (uint64_t)disk.f_blocks * disk.f_frsize;
     ret_space[GUARD_BYTES] =
@@ -62,6 +62,21 @@ static void read_free_space(const struct instance_context *context,
                                           min_u64(given > 0 ? given : RESERVE_DEFAULT, size / 4)};
     ret_space[GUARD_INODES] =
         (struct eviction_free_disk_space){disk.f_favail, eviction_inode_reserve(disk.f_files)};
+}
+
+enum err disk_guard_check_limit_fits(const struct instance_context *context, struct err_note *note)
+{
+    struct eviction_free_disk_space space[GUARD_UNITS];
+    read_free_space(context, RUNNER_SERVICES_DIR, space);
+    const struct eviction_free_disk_space bytes = space[GUARD_BYTES];
+    /* Below two reserves, the node begins to delete logs (disk_budget.h). */
+    const uint64_t spare = bytes.free - min_u64(bytes.free, 2 * bytes.reserve);
+    return context->spec.disk_limit <= spare
+               ? ERR_OK
+               : err_note_set(note, ERR_NO_SPACE,
+                              "not enough disk space: %" PRIu64 " MiB are needed, and the node can "
+                              "spare %" PRIu64 " MiB",
+                              context->spec.disk_limit / MIB, spare / MIB);
 }
 
 /* Returns the time in which the fastest writer could use up the headroom. */
@@ -167,9 +182,11 @@ static void start_measuring_directory(struct instance_disk_usage_monitor *guard,
 {
     char path[PATH_MAX] = "";
     if (root >= ROOT_VOLUMES) {
-        /* A test's temporary volume is a part of $STATE_DIRECTORY. */
+        /* The temporary volume of a process is a part of $STATE_DIRECTORY. */
         const struct shim_volume *volume = &context->spec.volumes[root - ROOT_VOLUMES];
-        if (volume->directory.len > 0 && is_first_writable_mount(&context->spec, volume)) {
+        if (volume->directory.len > 0
+                ? is_first_writable_mount(&context->spec, volume)
+                : container_spec_is_set(&context->spec.container) && !volume->is_repeated) {
             (void)file_tree_enter(&guard->walk, context->volumes[root - ROOT_VOLUMES].dir, ".");
         }
         return;
@@ -290,7 +307,7 @@ static enum err finish_measuring_and_check_limits(struct instance_disk_usage_mon
     const clk_ns now = shim_time_since_boot();
     const clk_ns took = now - guard->began;
     struct eviction_free_disk_space space[GUARD_UNITS];
-    read_free_space(context, space);
+    read_free_space(context, ".", space);
     guard->is_measuring = false;
     guard->bytes = guard->counted_bytes;
     guard->earliest_at = now + URGENT_PAUSE_FACTOR * took;
@@ -340,7 +357,7 @@ enum err disk_guard_step(struct instance_disk_usage_monitor *guard,
     }
     if (!guard->is_measuring) {
         struct eviction_free_disk_space space[GUARD_UNITS];
-        read_free_space(context, space);
+        read_free_space(context, ".", space);
         if (now < (is_measurement_urgent(guard, space) ? guard->earliest_at : guard->latest_at)) {
             guard->check_at =
                 min_u64(next_check_time(min_ms_until_headroom_used(space)), guard->latest_at);
@@ -359,7 +376,7 @@ enum err disk_guard_check_before_start(struct instance_disk_usage_monitor *guard
                                        struct err_note *note)
 {
     struct eviction_free_disk_space space[GUARD_UNITS];
-    read_free_space(context, space);
+    read_free_space(context, ".", space);
     const bool may_forbid = context->spec.disk_limit > 0 || min_ms_until_headroom_used(space) == 0;
     begin_measuring_disk_usage(guard, context, space);
     guard->check_at = 0;

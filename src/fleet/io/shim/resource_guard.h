@@ -54,4 +54,9 @@ void disk_guard_free_spare_file_if_low(int shims);
 ERR_CHECKED enum err memory_guard_check(const struct instance_context *context, clk_ns *check_at,
                                         struct err_note *note);
 
+/* Fails with ERR_NO_SPACE unless the instance can use its whole disk limit, without the node having
+ * to delete or evict anything. */
+ERR_CHECKED enum err disk_guard_check_limit_fits(const struct instance_context *context,
+                                                 struct err_note *note);
+
 #endif

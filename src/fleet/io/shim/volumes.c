@@ -143,15 +143,20 @@ static enum err open_real_or_scratch_volume(struct instance_context *context, ui
                                               spec->volume_writer};
     char path[PATH_MAX];
     for (size_t i = 0; i < index && spec->volumes[index].is_repeated; i++) {
-        if (bytes_eq(spec->volumes[i].directory, spec->volumes[index].directory)) {
+        if (bytes_eq(spec->volumes[i].name, spec->volumes[index].name)) {
             return volume_attach_again(&context->volumes[i], &context->volumes[index], note);
         }
     }
     if (spec->volumes[index].directory.len == 0 && !user.is_container) {
         return create_scratch_volume(context, index, &context->volumes[index], note);
     }
-    TRY(volume_resolve_path(owner, spec->volumes_in_data ? ".." : NULL,
-                            spec->volumes[index].directory, path, note));
+    if (spec->is_scratch && context->state != NULL) {
+        (void)snprintf(path, sizeof(path), "%s/volume-%zu", context->state, index);
+        TRY(volume_create(path, note));
+    } else {
+        TRY(volume_resolve_path(owner, spec->volumes_in_data ? ".." : NULL,
+                                spec->volumes[index].directory, path, note));
+    }
     return volume_attach(path, &user, &context->volumes[index], note);
 }
 

@@ -75,7 +75,7 @@ static const struct wire_message_field FIELDS[] = {
     SPEC(container.has_open_stdin),
     SPEC_TEXT(container.permissions), SPEC_TEXT(container.secrets),
 
-    SPEC(hosts_file),
+    SPEC(hosts_file), SPEC(is_scratch),
 };
 /* clang-format on */
 
@@ -113,6 +113,9 @@ static bool has_volume_options(const struct shim_spec *spec)
 
 static uint8_t required_spec_version(const struct shim_spec *spec)
 {
+    if (spec->is_scratch) {
+        return WIRE_SPEC_SCRATCH;
+    }
     if (spec->container.has_no_init || spec->container.has_exact_limits ||
         spec->container.network_pid != 0 || spec->container.has_no_secret_variables ||
         spec->container.allows_new_privileges || spec->container.has_open_stdin) {

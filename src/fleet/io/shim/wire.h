@@ -35,7 +35,8 @@ enum {
     WIRE_SPEC_LARGE = 3,
     /* version of a spec whose container has no init, exact limits or another's network */
     WIRE_SPEC_COMPOSE = 4,
-    WIRE_SPEC_VERSION = WIRE_SPEC_COMPOSE,
+    WIRE_SPEC_SCRATCH = 5, /* version of a spec that has `is_scratch` */
+    WIRE_SPEC_VERSION = WIRE_SPEC_SCRATCH,
     WIRE_TAG_MAX = SHIM_NAME_MAX + 64,
     WIRE_PACKET_MAX = SHIM_PROBE_MAX + 1024,
     WIRE_SPEC_MAX = 32 * 1024 * 1024

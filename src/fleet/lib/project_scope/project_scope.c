@@ -414,8 +414,9 @@ enum err project_scope_apply(struct table_txn *txn, struct project_scope_options
         .txn = txn, .manifest = &written, .note = note, .row = writer_of(&converted)};
     c.label = manifest_project_label(written.project, c.label_text);
     /* A restore finds the service that loads a dump by its name. */
-    c.always_qualifies =
-        (written.environment.len > 0 && written.backup.staged.count == 0) || options.is_confined;
+    c.always_qualifies = (written.environment.len > 0 && written.backup.staged.count == 0 &&
+                          !written.backup.scratch) ||
+                         options.is_confined;
     buf_init(&c.members, FLEET_SERVICES_MAX * sizeof(struct project_member));
     const enum err err = convert(&c, options.adopts && !c.always_qualifies, arena, row, manifest);
     if (c.claims.txn != NULL) {

@@ -1,0 +1,65 @@
+/* Implements sandbox.h. Sources: mount_setattr(2), network_namespaces(7), proc_net(5). */
+#include "sandbox/sandbox.h"
+
+#include <fcntl.h>
+#include <limits.h>
+#include <net/if.h>
+#include <sched.h>
+#include <stdio.h>
+#include <string.h>
+#include <sys/ioctl.h>
+#include <sys/mount.h>
+#include <sys/socket.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+/* A socket with a path accepts connections from every network namespace, also on a read-only
+ * mount. A dump that is loaded through such a socket would overwrite the real database. */
+static bool hide_unix_sockets(void)
+{
+    char line[PATH_MAX];
+    FILE *sockets = fopen("/proc/self/net/unix", "re");
+    if (sockets == NULL) {
+        return false;
+    }
+    bool ok = true;
+    while (ok && fgets(line, sizeof(line), sockets) != NULL) {
+        struct stat status;
+        line[strcspn(line, "\n")] = '\0';
+        const char *path = strstr(line, " /");
+        if (path != NULL && stat(path + 1, &status) == 0 && S_ISSOCK(status.st_mode)) {
+            ok = mount("/dev/null", path + 1, NULL, MS_BIND, NULL) == 0 ||
+                 access(path + 1, F_OK) != 0;
+        }
+    }
+    (void)fclose(sockets);
+    return ok;
+}
+
+bool sandbox_seal_files(const char *writable)
+{
+    const char *const kept[] = {writable, "/dev/shm"};
+    /* A mount that the machine adds later would otherwise appear here, and be writable. */
+    struct mount_attr sealed = {.attr_set = MOUNT_ATTR_RDONLY, .propagation = MS_PRIVATE};
+    struct mount_attr opened = {.attr_clr = MOUNT_ATTR_RDONLY};
+    bool ok = mount_setattr(AT_FDCWD, "/", AT_RECURSIVE, &sealed, sizeof(sealed)) == 0;
+    for (size_t i = 0; ok && i < sizeof(kept) / sizeof(kept[0]); i++) {
+        ok = mount(kept[i], kept[i], NULL, MS_BIND | MS_REC, NULL) == 0 &&
+             mount_setattr(AT_FDCWD, kept[i], 0, &opened, sizeof(opened)) == 0;
+    }
+    return ok && hide_unix_sockets();
+}
+
+bool sandbox_leave_network(void)
+{
+    struct ifreq loopback = {.ifr_name = "lo", .ifr_flags = IFF_UP};
+    const int fd = unshare(CLONE_NEWNET | CLONE_NEWIPC) == 0
+                       ? socket(AF_INET, SOCK_DGRAM | SOCK_CLOEXEC, 0)
+                       : -1;
+    if (fd < 0) {
+        return false;
+    }
+    const bool is_up = ioctl(fd, SIOCSIFFLAGS, &loopback) == 0;
+    (void)close(fd);
+    return is_up;
+}
