@@ -1,4 +1,5 @@
 # Wire tests of backup. tests/wire/meson.build describes the table.
 rows = {
   'wire_scratch': {'timeout': 300},
+  'wire_add': {},
 }

@@ -275,6 +275,8 @@ static void write_help_for_all_keys(struct writer *w)
     /* keys that the CLI resolves, and that the schema therefore does not have */
     cli_write_help_row(w, "generate_secrets: [PATH, ...]", KEY_COLUMN,
                        "Secrets that deploy sets to a random value if they do not exist");
+    cli_write_help_row(w, "provides: {NAME: VALUE}", KEY_COLUMN,
+                       "Variables for the file's services that have this one in needs");
     cli_write_help_row(w, "env_file: [FILE, ...]", KEY_COLUMN,
                        "Files with NAME=VALUE lines to add to env; env takes precedence");
     cli_write_help_row(

@@ -37,6 +37,11 @@ static const struct flag FLAGS_INIT[] = {
      offsetof(struct project_init_options, host)},
     {"no-dockerfile", FLAG_SWITCH, NULL, "Run the project as a process, even if it has a Dockerfile",
      offsetof(struct project_init_options, no_dockerfile)}};
+static const struct flag FLAGS_ADD[] = {
+    {"version", FLAG_TEXT, "N", "Use this version of the image, such as 16", offsetof(struct project_add_options, version)},
+    {"for", FLAG_LIST, "SERVICE,...", "Connect these services (default: those that run the project's code)",
+     offsetof(struct project_add_options, services)},
+    {"file", FLAG_TEXT, "FILE", "Change this service file (default: flotilla.yaml)", offsetof(struct project_add_options, file)}};
 static const struct flag FLAGS_DEPLOY[] = {
     {"check", FLAG_SWITCH, NULL, "Validate the file and print it with all defaults; a reachable node also checks your permissions",
      AT(check)},
@@ -79,6 +84,14 @@ static const struct cli_command COMMANDS[] = {
      "  flotilla init --host shop.example.com\n"
      "  flotilla init shop\n",
      FLAGS_OF(FLAGS_INIT), .run = project_init_run},
+    {"add", "postgres|mysql|mariadb|redis [NAME]", "Add a database to the service file",
+     "Adds a service with a volume, a generated password, a readiness probe and backup commands.\n"
+     "NAME defaults to db, or to redis. The services that need the database start after it, and get\n"
+     "DATABASE_URL or REDIS_URL, and the variables of Spring Boot. The command needs no cluster;\n"
+     "flotilla deploy starts the database.\n",
+     "  flotilla add postgres\n"
+     "  flotilla add redis cache --version 7.4 --for web,worker\n",
+     FLAGS_OF(FLAGS_ADD), .run = project_add_run},
     {"deploy", "[FILE]", "Deploy the services of a service file",
      "FILE is a YAML or JSON file (default flotilla.yaml), a directory that contains flotilla.yaml,\n"
      "or - for standard input. A minimal service file is\n"

@@ -114,9 +114,9 @@ static int copy_template(struct detected_project *p, int dir, const char *templa
     return cause == 0 || cause == EEXIST ? CLIENT_OK : report_creation_failure(p, name, cause);
 }
 
-static int create_support_files(struct detected_project *p, int dir)
+int project_create_support_files(struct detected_project *p, int dir,
+                                 const char *const files[PROJECT_SUPPORT_FILES_MAX])
 {
-    const char *const *files = p->kind->support_files;
     if (files[0] == NULL) {
         return CLIENT_OK;
     }
@@ -241,9 +241,10 @@ static int create_project_files(struct detected_project *p, struct bytes text, c
         return report_creation_failure(p, shown, errno);
     }
     const int cause = create_project_file(dir, SERVICE_FILE, text);
-    const int code = cause != 0           ? report_creation_failure(p, shown, cause)
-                     : p->uses_dockerfile ? exclude_secrets_from_image(p, dir)
-                                          : create_support_files(p, dir);
+    const int code = cause != 0 ? report_creation_failure(p, shown, cause)
+                     : p->uses_dockerfile
+                         ? exclude_secrets_from_image(p, dir)
+                         : project_create_support_files(p, dir, p->kind->support_files);
     if (cause == 0 && code != CLIENT_OK) {
         (void)unlinkat(dir, SERVICE_FILE, 0);
     }

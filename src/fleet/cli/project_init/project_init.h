@@ -1,4 +1,5 @@
-/* Declares `flotilla init`, which writes a service file and its support files for a project. */
+/* Declares `flotilla init`, which writes a service file and its support files for a project, and
+ * `flotilla add`, which adds a database to that file. */
 #ifndef PROJECT_INIT_PROJECT_INIT_H
 #define PROJECT_INIT_PROJECT_INIT_H
 
@@ -9,6 +10,13 @@ struct project_init_options {
     bool no_dockerfile;
 };
 
+struct project_add_options {
+    const char *version;
+    const char *services; /* the list of --for */
+    const char *file;
+};
+
 int project_init_run(const struct cli_call *call);
+int project_add_run(const struct cli_call *call);
 
 #endif

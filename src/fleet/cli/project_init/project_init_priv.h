@@ -64,6 +64,26 @@ void project_set(struct detected_project *p, const char *key, const char *format
 void project_set_quoted(struct detected_project *p, const char *key, const char *format, ...)
     __attribute__((format(printf, 3, 4)));
 
+/* ---- project_init.c -------------------------------------------------------------------------- */
+
+/* Copies the templates into .flotilla in the open directory `dir`. Keeps files that exist. */
+int project_create_support_files(struct detected_project *p, int dir,
+                                 const char *const files[PROJECT_SUPPORT_FILES_MAX]);
+
+/* ---- project_edit.c -------------------------------------------------------------------------- */
+
+/* These functions change the text of a valid service file, which is UTF-8 with "\n" after each
+ * line. They keep its comments and layout, and return ERR_BAD_INPUT if its style prevents that. The
+ * caller must validate the result. */
+
+/* Moves the keys of a file's only service below `services`. */
+ERR_CHECKED enum err project_edit_nest_service(struct buf *text, struct bytes name);
+/* Appends entries, which are not indented, to `services`. */
+ERR_CHECKED enum err project_edit_append_services(struct buf *text, struct bytes entries);
+/* Adds `need` to the service's `needs`, and to the lists that replace it in an environment. */
+ERR_CHECKED enum err project_edit_add_need(struct buf *text, struct bytes service,
+                                           const char *need);
+
 /* ---- detectors: each returns NULL if it does not recognize the project ----------------------- */
 
 const struct project_kind *project_detect_django(struct detected_project *p);

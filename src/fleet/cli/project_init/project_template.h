@@ -18,7 +18,8 @@ extern const size_t PROJECT_TEMPLATE_COUNT;
 /* Returns the content of the template `name`, which must exist. */
 struct bytes project_template_content(const char *name);
 /* Appends the template with each {{key}} replaced by that string of `values`, and without each
- * {{?key}}. A line is left out if `values` lacks one of its keys. Can fail with ERR_FULL. */
+ * {{?key}}. A line is left out if `values` lacks one of its keys. A line with {{>NAME}} is
+ * replaced by the template NAME, at that indentation. Can fail with ERR_FULL. */
 ERR_CHECKED enum err project_template_expand(const char *name, const json_t *values,
                                              struct buf *to);
 

@@ -303,7 +303,10 @@ static enum err convert_service(struct merge *m, const struct doc_environment *e
     }
     unlink_entry(service, doc_edit_find(service, "offer"));
     service->name = NULL; /* for merge_value, a service may be named "files" */
-    TRY(merge_service(m, service, environment->block, "services, exclude"));
+    /* A route or a scale for all services is not meant for a database. */
+    if (doc_find(service, "provides") == NULL) {
+        TRY(merge_service(m, service, environment->block, "services, exclude"));
+    }
     TRY(merge_service(m, service, find_entry(find_key(environment->block, "services"), name->text),
                       ""));
     service->name = name;

@@ -1,6 +1,7 @@
 /* Splits a service file into its services, and checks the order that their `after` keys give. */
 #include "service_file/doc_services.h"
 
+#include "gateway_file/doc_edit.h"
 #include "gateway_file/doc_shorthand.h"
 #include "manifest/manifest_project.h"
 #include "secret_store/secret_store.h"
@@ -16,7 +17,8 @@ enum {
 
 struct service_list {
     struct doc *services;
-    const struct doc *excluded; /* the first service that the environment leaves out, or NULL */
+    const struct doc *excluded;     /* the first service that the environment leaves out, or NULL */
+    const struct doc_service *read; /* by index in `services` */
 };
 
 enum err doc_reject_key(const struct doc *at, struct err_note *note, const char *why)
@@ -112,6 +114,82 @@ static enum err mark_dependency(const struct service_list *list, const struct do
     return doc_refuse(item, note);
 }
 
+static bool has_variable(const struct doc *map, struct bytes name)
+{
+    const struct doc *at = map != NULL ? map->first : NULL;
+    while (at != NULL && (at->name == NULL || !bytes_eq(at->name->text, name))) {
+        at = at->next;
+    }
+    return at != NULL;
+}
+
+bool doc_service_needs(const struct doc *service, struct bytes name)
+{
+    const struct doc *needs = doc_find(service, "needs");
+    const struct doc *at = needs != NULL && needs->kind == DOC_LIST ? needs->first : needs;
+    for (; at != NULL; at = at != needs ? at->next : NULL) {
+        struct bytes rest = at->text;
+        for (struct bytes item; text_next_item(&rest, &item);) {
+            if (bytes_eq(item, name)) {
+                return true;
+            }
+        }
+    }
+    return false;
+}
+
+/* Adds the variables that the service does not set itself to its `env`. */
+static enum err add_provided_variables(struct doc *service, const struct doc *provides,
+                                       struct arena *arena, struct err_note *note)
+{
+    if (doc_find(service, "env") == NULL) {
+        TRY(set_service_key(service, "env", &(struct doc){.line = service->line}, "", arena, note));
+    }
+    struct doc *env = doc_edit_find(service, "env");
+    env->kind = env->kind == DOC_TEXT && env->text.len == 0 ? DOC_MAP : env->kind;
+    for (const struct doc *at = provides->first; at != NULL && env->kind == DOC_MAP;
+         at = at->next) {
+        if (has_variable(env, at->name->text) ||
+            has_variable(doc_find(service, "files"), at->name->text)) {
+            continue;
+        }
+        struct doc *copy = arena_alloc(arena, sizeof(*copy));
+        if (copy == NULL) {
+            return err_note_set(note, ERR_TOO_LARGE, "the file is too large");
+        }
+        *copy = *at;
+        copy->next = env->first;
+        env->first = copy;
+        env->count++;
+    }
+    return ERR_OK;
+}
+
+/* Applies the `provides` of the services that `map` needs. The first service in the file wins. */
+static enum err apply_provides(const struct service_list *list, struct doc *map, bool *after,
+                               struct arena *arena, struct err_note *note)
+{
+    size_t index = 0;
+    for (const struct doc *at = list->services->first; at != NULL; at = at->next, index++) {
+        if (list->read[index].provides != NULL && at != map &&
+            doc_service_needs(map, at->name->text)) {
+            after[index] = true;
+            TRY(add_provided_variables(map, list->read[index].provides, arena, note));
+        }
+    }
+    return ERR_OK;
+}
+
+static enum err extract_provides(struct doc *map, struct doc_service *service,
+                                 struct err_note *note)
+{
+    const struct doc *value = remove_mapping_key(map, "provides");
+    *service = (struct doc_service){.provides = value};
+    return value == NULL || value->kind == DOC_MAP
+               ? ERR_OK
+               : doc_reject_key(value->name, note, "expected variables, as in {NAME: value}");
+}
+
 /* Reads one service. `services` is NULL if the service is the whole file. */
 static enum err read_one_service(const struct service_list *services, struct doc *map,
                                  struct arena *arena, struct doc_service *service,
@@ -119,7 +197,9 @@ static enum err read_one_service(const struct service_list *services, struct doc
 {
     const struct doc *after = NULL;
     const uint32_t keys = map->count;
-    *service = (struct doc_service){.drops_scheme = doc_written_drops_scheme(map, "route")};
+    TRY(services != NULL ? apply_provides(services, map, service->after, arena, note)
+                         : extract_provides(map, service, note));
+    service->drops_scheme = doc_written_drops_scheme(map, "route");
     TRY(extract_string_list(map, "env_file", &service->env_files, note));
     TRY(extract_string_list(map, "generate_secrets", &service->generated_secrets, note));
     for (const struct doc *at = service->generated_secrets; at != NULL; at = at->next) {
@@ -235,6 +315,10 @@ static enum err read_service_list(const struct service_list *list, struct arena 
 {
     size_t index = 0;
     for (struct doc *at = list->services->first; at != NULL; at = at->next) {
+        TRY(extract_provides(at, &file->at[index++], note));
+    }
+    index = 0;
+    for (struct doc *at = list->services->first; at != NULL; at = at->next) {
         const enum err err = read_one_service(list, at, arena, &file->at[index++], note);
         if (err != ERR_OK && !bytes_has_prefix(bytes_of_str(note->text), BYTES_LITERAL("line "))) {
             (void)doc_refuse(at->name, note);
@@ -317,8 +401,8 @@ static enum err read_services(struct bytes text, struct bytes name, struct bytes
         return err_note_set(note, ERR_TOO_LARGE, "the file is too large");
     }
     if (services != NULL) {
-        TRY(read_service_list(&(struct service_list){services, environment.excluded.first}, arena,
-                              &file, note));
+        TRY(read_service_list(&(struct service_list){services, environment.excluded.first, file.at},
+                              arena, &file, note));
     } else {
         TRY(read_one_service(NULL, root, arena, file.at, note));
         file.at->is_plain = file.at->is_plain && environments == NULL && name.len == 0;

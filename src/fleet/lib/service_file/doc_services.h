@@ -19,6 +19,7 @@ struct doc_service {
     struct manifest manifest;
     const struct doc *env_files; /* first path of `env_file`, linked by `next`; NULL if none */
     const struct doc *generated_secrets; /* likewise for `generate_secrets` */
+    const struct doc *provides;          /* the value of that key, or NULL */
     /* the file has no anchors, and none of the keys that only the CLI knows */
     bool is_plain;
     bool drops_scheme;            /* `route` has a URL scheme, which is ignored */
@@ -43,5 +44,8 @@ ERR_CHECKED enum err doc_services_of_environment(struct bytes text, struct bytes
                                                  struct arena *arena,
                                                  struct doc_services *ret_services,
                                                  struct err_note *note);
+
+/* True if the `needs` of the mapping `service` lists `name`. */
+bool doc_service_needs(const struct doc *service, struct bytes name);
 
 #endif

@@ -1,0 +1,350 @@
+/* Implements `flotilla add`. All knowledge about a database is in its templates. The service file
+ * is replaced only if the new text is valid. */
+#include "file/file.h"
+#include "file/file_replace.h"
+#include "project_init/project_init.h"
+#include "project_init/project_init_priv.h"
+#include "project_init/project_template.h"
+#include "service_file/doc_services.h"
+#include "text/text.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <limits.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <unistd.h>
+
+#define DJANGO_SETTINGS ".flotilla/flotilla_settings.py"
+#define DJANGO_PACKAGES "--with django gunicorn whitenoise"
+
+enum {
+    ADD_FILE_MAX = 16 * 1024 * 1024
+};
+
+struct database_kind {
+    const char *program;
+    const char *template; /* entries of `services`; the application needs the entry {{name}} */
+    const char *name;
+    const char *version;
+    const char *variable;
+    const char *python_driver; /* for Django, or NULL */
+    const char *java_driver;
+    /* templates that are copied into .flotilla */
+    const char *support_files[PROJECT_SUPPORT_FILES_MAX];
+};
+
+/* clang-format off */
+static const struct database_kind KINDS[] = {
+    {"postgres", "add_postgres.yaml", "db", "17", "DATABASE_URL", "psycopg2-binary", "org.postgresql:postgresql", {NULL}},
+    {"mysql", "add_mysql.yaml", "db", "8.4", "DATABASE_URL", "pymysql cryptography", "com.mysql:mysql-connector-j", {NULL}},
+    {"mariadb", "add_mysql.yaml", "db", "11.4", "DATABASE_URL", "pymysql", "org.mariadb.jdbc:mariadb-java-client", {NULL}},
+    {"redis", "add_redis.yaml", "redis", "7.4", "REDIS_URL", NULL, "spring-boot-starter-data-redis", {NULL}}};
+/* clang-format on */
+
+struct addition {
+    const struct cli_call *call;
+    struct project_add_options options;
+    const struct database_kind *kind;
+    struct detected_project project; /* its `name` is the database's */
+    char dir[PATH_MAX];
+    struct arena arena;
+    struct buf text;
+    bool has_crlf;
+    struct doc_services before;
+    bool is_user[DOC_SERVICES_MAX]; /* by index in `before`: the service will need the database */
+    struct buf entries;
+};
+
+static size_t find_service_index(const struct doc_services *file, struct bytes name)
+{
+    size_t i = 0;
+    while (i < file->count && !bytes_eq(file->at[i].manifest.name, name)) {
+        i++;
+    }
+    return i;
+}
+
+static struct bytes find_variable(const struct manifest *m, const char *name)
+{
+    for (uint32_t i = 0; i < m->env.count; i++) {
+        if (bytes_eq_str(m->env.at[i].name, name)) {
+            return m->env.at[i].text;
+        }
+    }
+    return BYTES_LITERAL("");
+}
+
+static int read_service_file(struct addition *a)
+{
+    struct err_note note = {{0}};
+    struct bytes text = {0};
+    struct buf converted;
+    buf_init(&converted, ADD_FILE_MAX);
+    enum err err = file_read(a->options.file, &a->project.scratch, &note);
+    const bool is_read = err == ERR_OK;
+    err = is_read ? doc_utf8(buf_bytes(&a->project.scratch), &converted, &text, &note) : err;
+    for (size_t i = 0; err == ERR_OK && i < text.len; i++) {
+        const bool is_crlf = bytes_has_prefix(bytes_from(text, i), BYTES_LITERAL("\r\n"));
+        a->has_crlf = a->has_crlf || is_crlf;
+        err = is_crlf ? ERR_OK
+                      : buf_printf(&a->text, "%c", text.data[i] == '\r' ? '\n' : text.data[i]);
+    }
+    buf_done(&converted);
+    if (err == ERR_OK && a->text.len > 0 && a->text.data[a->text.len - 1] != '\n') {
+        err = buf_printf(&a->text, "\n");
+    }
+    err = err == ERR_OK ? doc_services(buf_bytes(&a->text), &a->arena, &a->before, &note) : err;
+    text_hide_controls((uint8_t *)note.text, strlen(note.text));
+    if (err == ERR_OK) {
+        return CLIENT_OK;
+    }
+    (void)client_fail(a->project.client, CLIENT_FAILED, "%s: %s", a->options.file,
+                      note.text[0] != '\0' ? note.text : err_text(err));
+    return client_next(CLIENT_FAILED, is_read ? "correct the file, and run the command again"
+                                              : "create a service file with flotilla init");
+}
+
+static int choose_users(struct addition *a)
+{
+    struct bytes rest = bytes_of_str(a->options.services != NULL ? a->options.services : "");
+    size_t applications = 0;
+    for (struct bytes name; rest.len > 0 && text_next_item(&rest, &name);) {
+        const size_t i = find_service_index(&a->before, name);
+        if (i == a->before.count) {
+            return cli_usage(a->call, "--for: %s has no service \"%.*s\"", a->options.file,
+                             BYTES_PRINT(name));
+        }
+        a->is_user[i] = true;
+    }
+    for (size_t i = 0; i < a->before.count; i++) {
+        applications += a->before.at[i].provides == NULL;
+    }
+    for (size_t i = 0; i < a->before.count && a->options.services == NULL; i++) {
+        const struct manifest *m = &a->before.at[i].manifest;
+        const bool has_code = manifest_is_container(m) ? m->build.given : m->run.len > 0;
+        a->is_user[i] = a->before.at[i].provides == NULL && (applications == 1 || has_code);
+    }
+    return CLIENT_OK;
+}
+
+/* Without a project, the names of the service, its volume and its secret are cluster-wide. */
+static int choose_name(struct addition *a, const char *given)
+{
+    const struct manifest *first = &a->before.at->manifest;
+    const int prefix_len = first->project.len == 0 ? (int)min_u64(first->name.len, 32) : 0;
+    char *name = a->project.name;
+    (void)snprintf(name, sizeof(a->project.name), "%.*s%s%s", prefix_len,
+                   (const char *)first->name.data, prefix_len > 0 ? "-" : "", a->kind->name);
+    const char *fault = given != NULL ? manifest_validate_name(bytes_of_str(given)) : NULL;
+    if (fault != NULL) {
+        return cli_usage(a->call, "the name is not valid: %s", fault);
+    }
+    if (given != NULL) {
+        (void)snprintf(name, sizeof(a->project.name), "%s", given);
+    }
+    if (find_service_index(&a->before, bytes_of_str(name)) < a->before.count) {
+        (void)client_fail(a->project.client, CLIENT_FAILED, "%s already has a service named %s",
+                          a->options.file, name);
+        return client_next(CLIENT_FAILED, "choose another name: flotilla add %s NAME",
+                           a->kind->program);
+    }
+    return CLIENT_OK;
+}
+
+static int expand_entries(struct addition *a)
+{
+    struct detected_project *p = &a->project;
+    const char *version = a->options.version != NULL ? a->options.version : a->kind->version;
+    char upper[MANIFEST_NAME_MAX + sizeof("_URL")] = "";
+    if (!text_is_digit((uint8_t)version[0]) || !project_is_safe_word(bytes_of_str(version)) ||
+        strchr(version, '/') != NULL) {
+        return cli_usage(a->call, "--version takes a version of the image, such as %s",
+                         a->kind->version);
+    }
+    for (size_t i = 0; p->name[i] != '\0'; i++) {
+        upper[i] = (char)(p->name[i] >= 'a' ? p->name[i] - 'a' + 'A'
+                                            : (p->name[i] == '-' ? '_' : p->name[i]));
+    }
+    project_set(p, "name", "%s", p->name);
+    project_set(p, "program", "%s", a->kind->program);
+    project_set(p, "version", "%s", version);
+    project_set(p, "address", "${%s_HOST}:${%s_PORT}", upper, upper);
+    project_set(p, "added", "%s", "");
+    project_set(p, "options", "%s", "");
+    memcpy(upper + strlen(upper), "_URL", sizeof("_URL"));
+    if (strcmp(upper, a->kind->variable) != 0) {
+        project_set(p, "own_url", "%s", upper);
+    }
+    CHECK_OK(project_template_expand(a->kind->template, p->values, &a->entries));
+    return CLIENT_OK;
+}
+
+/* Adds the driver to the packages in the `prepare` that `flotilla init` writes for Django. */
+static enum err add_python_driver(struct addition *a)
+{
+    const char *driver = a->kind->python_driver;
+    struct buf *old = &a->project.scratch;
+    if (driver == NULL || project_text_has(buf_bytes(&a->text), driver)) {
+        return ERR_OK;
+    }
+    buf_clear(old);
+    TRY(buf_append(old, buf_bytes(&a->text)));
+    buf_clear(&a->text);
+    struct bytes rest = buf_bytes(old);
+    const size_t len = strlen(DJANGO_PACKAGES);
+    for (const uint8_t *at; (at = memmem(rest.data, rest.len, DJANGO_PACKAGES, len)) != NULL;) {
+        const size_t end = (size_t)(at - rest.data) + len;
+        TRY(buf_printf(&a->text, "%.*s %s", (int)end, (const char *)rest.data, driver));
+        rest = bytes_from(rest, end);
+    }
+    return buf_append(&a->text, rest);
+}
+
+static enum err edit_text(struct addition *a, struct err_note *note)
+{
+    struct doc_services after;
+    if (!a->before.is_several) {
+        TRY(project_edit_nest_service(&a->text, a->before.at->manifest.name));
+    }
+    for (size_t i = 0; i < a->before.count; i++) {
+        if (a->is_user[i]) {
+            TRY(project_edit_add_need(&a->text, a->before.at[i].manifest.name, a->project.name));
+        }
+    }
+    TRY(add_python_driver(a));
+    TRY(project_edit_append_services(&a->text, buf_bytes(&a->entries)));
+    TRY(doc_services(buf_bytes(&a->text), &a->arena, &after, note));
+    return find_service_index(&after, bytes_of_str(a->project.name)) >= a->before.count
+               ? ERR_OK
+               : ERR_BAD_INPUT;
+}
+
+/* Replaces the target of a symbolic link, and keeps the file's mode. */
+static int replace_project_file(const struct addition *a, const char *path, struct bytes text)
+{
+    char real[PATH_MAX];
+    struct stat old;
+    struct err_note note = {{0}};
+    if (realpath(path, real) == NULL || stat(real, &old) != 0) {
+        return client_fail(a->project.client, CLIENT_FAILED, "cannot write %s: %s", path,
+                           strerrordesc_np(errno));
+    }
+    return file_replace(real, text, (struct file_options){.like = &old}, &note) == ERR_OK
+               ? CLIENT_OK
+               : client_fail(a->project.client, CLIENT_FAILED, "%s", note.text);
+}
+
+static int write_files(struct addition *a)
+{
+    struct detected_project *p = &a->project;
+    char path[PATH_MAX + sizeof("/" DJANGO_SETTINGS)];
+    const int dir = open(a->dir, O_PATH | O_DIRECTORY | O_CLOEXEC);
+    const int code = project_create_support_files(p, dir, a->kind->support_files);
+    if (dir >= 0) {
+        (void)close(dir);
+    }
+    CLIENT_TRY(code);
+    const struct bytes settings = project_read_file(p, DJANGO_SETTINGS);
+    if (a->kind->python_driver != NULL && settings.len > 0 &&
+        !project_text_has(settings, "DATABASE_URL") &&
+        buf_append(&p->scratch, project_template_content("django_database.py")) == ERR_OK) {
+        (void)snprintf(path, sizeof(path), "%s/" DJANGO_SETTINGS, a->dir);
+        CLIENT_TRY(replace_project_file(a, path, buf_bytes(&p->scratch)));
+        (void)printf("Changed " DJANGO_SETTINGS ", so that Django uses DATABASE_URL. The data of "
+                     "its previous database is not copied.\n");
+    }
+    buf_clear(&p->scratch);
+    for (size_t i = 0; i < a->text.len; i++) {
+        const char c = (char)a->text.data[i];
+        CHECK_OK(buf_printf(&p->scratch, "%s%c", c == '\n' && a->has_crlf ? "\r" : "", c));
+    }
+    return replace_project_file(a, a->options.file, buf_bytes(&p->scratch));
+}
+
+static void print_summary(const struct addition *a)
+{
+    const char *name = a->project.name;
+    const char *variable = a->kind->variable;
+    const char *own_url = json_string_value(json_object_get(a->project.values, "own_url"));
+    bool has_users = false;
+    (void)printf("Added the service \"%s\" to %s.\n", name, a->options.file);
+    for (size_t i = 0; i < a->before.count; i++) {
+        const struct manifest *m = &a->before.at[i].manifest;
+        has_users = has_users || a->is_user[i];
+        if (a->is_user[i] && find_variable(m, variable).len > 0) {
+            (void)printf("%.*s already has a %s, which stays as it is%s%s.\n", BYTES_PRINT(m->name),
+                         variable, own_url != NULL ? "; the new database is in " : "",
+                         own_url != NULL ? own_url : "");
+        } else if (a->is_user[i]) {
+            (void)printf("%.*s starts after %s, and gets %s.\n", BYTES_PRINT(m->name), name,
+                         variable);
+        }
+        if (a->is_user[i] && find_variable(m, "SERVER_FORWARDHEADERSSTRATEGY").len > 0) {
+            (void)printf(
+                "%.*s also gets the variables of Spring Boot. Its build must include %s.\n",
+                BYTES_PRINT(m->name), a->kind->java_driver);
+        }
+    }
+    if (!has_users) {
+        (void)printf("To give a service %s, add \"needs: [%s]\" to it.\n", variable, name);
+    }
+    (void)printf("\nNext step: flotilla deploy\n");
+}
+
+static int add_database(struct addition *a, const char *name)
+{
+    struct err_note note = {{0}};
+    CLIENT_TRY(read_service_file(a));
+    CLIENT_TRY(choose_users(a));
+    CLIENT_TRY(choose_name(a, name));
+    CLIENT_TRY(expand_entries(a));
+    if (edit_text(a, &note) != ERR_OK) {
+        text_hide_controls((uint8_t *)note.text, strlen(note.text));
+        (void)client_fail(a->project.client, CLIENT_FAILED, "%s was not changed: %s",
+                          a->options.file,
+                          note.text[0] != '\0' ? note.text : "its YAML style cannot be edited");
+        (void)printf("%.*s", BYTES_PRINT(buf_bytes(&a->entries)));
+        return client_next(CLIENT_FAILED,
+                           "add the printed lines under \"services\", and %s to the \"needs\" of "
+                           "your application",
+                           a->project.name);
+    }
+    CLIENT_TRY(write_files(a));
+    print_summary(a);
+    return CLIENT_OK;
+}
+
+int project_add_run(const struct cli_call *call)
+{
+    const struct client client = {.command = call->title};
+    struct addition a = {.call = call, .options.file = "flotilla.yaml"};
+    struct flag_words args;
+    int code = CLIENT_OK;
+    if (!cli_read(call, &a.options, 1, 2, &args, &code)) {
+        return code;
+    }
+    const char *program = strcmp(args.at[0], "postgresql") == 0 ? "postgres" : args.at[0];
+    for (size_t i = 0; i < COUNT_OF(KINDS) && a.kind == NULL; i++) {
+        a.kind = strcmp(program, KINDS[i].program) == 0 ? &KINDS[i] : NULL;
+    }
+    if (a.kind == NULL) {
+        return cli_usage(call, "unknown database \"%s\": use postgres, mysql, mariadb or redis",
+                         program);
+    }
+    const char *slash = strrchr(a.options.file, '/');
+    (void)snprintf(a.dir, sizeof(a.dir), "%.*s.",
+                   slash != NULL ? (int)(slash + 1 - a.options.file) : 0, a.options.file);
+    a.project = (struct detected_project){.client = &client, .dir = a.dir, .values = json_object()};
+    buf_init(&a.project.scratch, 2 * (size_t)ADD_FILE_MAX);
+    buf_init(&a.text, ADD_FILE_MAX);
+    buf_init(&a.entries, ADD_FILE_MAX);
+    arena_init(&a.arena, MANIFEST_CHUNK_BYTES, DOC_SERVICES_TREE_MAX);
+    code = add_database(&a, args.count > 1 ? args.at[1] : NULL);
+    arena_done(&a.arena);
+    buf_done(&a.entries);
+    buf_done(&a.text);
+    buf_done(&a.project.scratch);
+    json_decref(a.project.values);
+    return code;
+}
