@@ -141,7 +141,7 @@ def anonymous_volumes_are_restored_as_named_ones_and_no_database_starts_empty():
         run_in(old, "db", "echo row >/data/file")
         key = old.create_repository()
         name, = (one["name"] for one in old.api("/v1/fleet/volumes")["anonymous_volumes"] if (one["service"], one["path"]) == ("db", "/data"))
-        expect(old.flotilla(f"offsite backup {KEY}"), f"volume {name}: stored", "not safe for a database")
+        expect(old.flotilla(f"offsite backup {KEY}"), f"volume {name}: stored")
         expect(old.flotilla(f"offsite restore-volume {KEY} {name} --node n1"), "To give db its data")
         old.end_processes()
         output = new.restore(key, [])
@@ -308,7 +308,7 @@ def the_next_backup_clears_the_problem_and_deletes_old_backups():
     check(not first.take_scheduled_backup("--keep 1 --logs")["error"], first.flotilla("offsite status"))
     wait_until("the problem is gone", lambda: "backup_failed" not in problem_codes(first), 60, 0.2)
     snapshots = list((first.home.parent / "vault/files/repository/snapshots").iterdir())
-    check(len(snapshots) == 7, f"expected a main snapshot, two volumes, two nodes' logs and the other cluster's two, but found {len(snapshots)}")
+    check(len(snapshots) == 8, f"expected a main snapshot, two volumes, a dump, two nodes' logs and the other cluster's two, but found {len(snapshots)}")
     status = first.take_scheduled_backup()
     check((status["keep"], status["logs"], status["error"]) == (1, True, ""), f"scheduling again has changed the settings: {status}")
 

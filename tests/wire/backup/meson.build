@@ -2,4 +2,5 @@
 rows = {
   'wire_scratch': {'timeout': 300},
   'wire_add': {},
+  'wire_volume_parts': {'timeout': 600},
 }

@@ -1,8 +1,11 @@
 cli_sources += files(
   'offsite.c',
+  'offsite_archive.c',
   'offsite_backup.c',
+  'offsite_dump.c',
   'offsite_process.c',
   'offsite_repository.c',
   'offsite_restic.c',
+  'offsite_retention.c',
   'offsite_volume.c',
 )

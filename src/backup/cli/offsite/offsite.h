@@ -8,12 +8,22 @@
  *
  *   state/       the output of `flotilla backup`
  *   secret       the cluster secret, if there is one
- *   index.json   {"version": 1, "time", "members", "volumes": {NAME: PART}, "logs": {NODE: PART},
+ *   index.json   {"version": 2, "time", "members", "volumes": {NAME: PART}, "logs": {NODE: PART},
  *                 "need_data": {SERVICE: true}}
  *
  * A PART is {"snapshot", "bytes", "time"}. That of a volume also has "node", "made" and
  * "consistent", and for a dump "service" and "restore". That of an anonymous volume has "owner",
- * "path" and "host_number". The services in "need_data" must not start without such a volume. */
+ * "path" and "host_number". The services in "need_data" must not start without such a volume.
+ *
+ * Version 2 adds to the PART of a volume, which version 1 lacks:
+ *
+ *   files        of a dump: the PART with the volume's other files, and "before_load" if the
+ *                service file says which those are
+ *   shrunk_from  of a dump: {"backup", "bytes", "time"} of an earlier, much larger dump
+ *   padded       true for a tar archive with padding (offsite_archive.c)
+ *   sqlite       the paths of the SQLite databases that were copied consistently
+ *   unsafe       [{"system", "path"}] of the databases whose files were copied as they were
+ *   left_out     [{"system", "path"}] of the database that the dump replaces */
 #ifndef OFFSITE_OFFSITE_H
 #define OFFSITE_OFFSITE_H
 
@@ -41,6 +51,7 @@
 
 enum {
     OFFSITE_ID_LEN = 8, /* restic 0.14 reports only so many digits of a new snapshot's ID */
+    OFFSITE_INDEX_VERSION = 2,
     OFFSITE_CREDENTIAL_COUNT = 9,
     OFFSITE_POLL_MS = 100,
     OFFSITE_KEEP_DEFAULT = 14
@@ -138,6 +149,11 @@ int offsite_run_child(const struct offsite_command_context *o,
 struct offsite_child_process_spec offsite_flotilla_child_spec(struct offsite_command_context *o,
                                                               const char *const *args,
                                                               bool is_privileged);
+/* Reads like read(2), but fails with ETIME if nothing arrives within the idle timeout. */
+ssize_t offsite_read_with_idle_timeout(const struct offsite_command_context *o, int from,
+                                       uint8_t *dest, size_t max);
+/* Describes the errno of that function. */
+const char *offsite_read_error(struct offsite_command_context *o);
 /* Copies until the end of `from`, and prints the progress under `label`. Returns false if a read or
  * a write fails, or if nothing arrives for the option `idle_timeout_s`. */
 bool offsite_copy_fd_with_progress(struct offsite_command_context *o, const char *label, int from,
@@ -165,18 +181,26 @@ uint64_t offsite_sequence_of(const json_t *snapshot);
 int offsite_list_snapshots_by_tag(struct offsite_command_context *o, const char *tag,
                                   json_t **ret_list);
 bool offsite_has_tag(const json_t *snapshot, const char *tag);
+/* Returns the rest of the snapshot's tag that begins with `prefix`, or "". */
+const char *offsite_tag_value(const json_t *snapshot, const char *prefix);
 const char *offsite_cluster_of(const json_t *snapshot);
 /* Returns the first snapshot in `list` that belongs to the cluster, or NULL. */
 const json_t *offsite_newest_of_cluster(const json_t *list, const char *cluster);
 /* Runs `restic backup` with `args` in the directory `cwd`, and returns the snapshot's ID. */
 int offsite_run_restic_backup(struct offsite_command_context *o, const char *const *args,
                               const char *cwd, const char **ret_id);
-/* Stores everything that can be read from `from` as a part, and describes it in `part`. */
-int offsite_store_part_from_fd(struct offsite_command_context *o, const char *label, int from,
-                               json_t *part);
-/* Writes the contents of a part to `to`, and fails unless they are complete. */
-int offsite_fetch_part(struct offsite_command_context *o, const char *label, const json_t *part,
-                       int to);
+
+/* Transforms a stream on its way to or from restic. `*ret_bytes` is the size of the part. */
+struct offsite_filter {
+    bool (*copy)(struct offsite_filter *filter, int from, int to, uint64_t *ret_bytes);
+};
+
+/* Stores everything that can be read from `from` as a part, and describes it in `part`. In both
+ * functions, `filter` may be NULL. */
+int offsite_store_stream(struct offsite_command_context *o, const char *label, int from,
+                         struct offsite_filter *filter, json_t *part);
+int offsite_fetch_stream(struct offsite_command_context *o, const char *label, const json_t *part,
+                         struct offsite_filter *filter, int to);
 /* Reads every part in `parts`, and returns the number of those that fail. */
 size_t offsite_verify_parts(struct offsite_command_context *o, const char *kind, json_t *parts);
 /* Passes the contents of a part to the standard input of `consumer`. */
@@ -198,6 +222,54 @@ const char *offsite_consistency_warning(const json_t *part);
 /* Downloads the main snapshot into the private directory, and returns the path of its state. */
 int offsite_download_cluster_state(struct offsite_command_context *o, const json_t *index,
                                    const char **ret_path);
+
+/* ---- offsite_archive.c ----------------------------------------------------------------------- */
+
+/* Stores the files of `volume`, a row of the list of volumes. See volume_live.h for `request`. */
+int offsite_store_files(struct offsite_command_context *o, const char *label, const json_t *volume,
+                        const char *request, json_t *part);
+/* Writes a dump, or a tar archive of files, to `to`, and fails unless it is complete. In the
+ * archive, a directory's member may follow its contents. */
+int offsite_fetch_part(struct offsite_command_context *o, const char *label, const json_t *part,
+                       int to);
+/* Writes a tar archive with only the file or directory `path` of a part with files. The members
+ * keep their whole paths, such as ./media/a.png. Fails if the part lacks `path`. */
+int offsite_fetch_path(struct offsite_command_context *o, const char *label, const json_t *part,
+                       const char *path, int to);
+/* Returns the part with a volume's files: `part`, or the one beside its dump, or NULL. */
+const json_t *offsite_files_of(const json_t *part);
+/* Returns an array with the paths of the SQLite databases among those files, or NULL. */
+const json_t *offsite_sqlite_files_of(const json_t *part);
+/* Returns the part from which a restore creates the new directory, or NULL for an empty one. */
+const json_t *offsite_files_before_load(const json_t *part);
+/* Adds the remaining files of `part` to that directory, after the dump's loader has stopped. */
+int offsite_add_files_after_load(struct offsite_command_context *o, const char *label,
+                                 const json_t *part, uint32_t node, const char *directory);
+
+/* ---- offsite_dump.c -------------------------------------------------------------------------- */
+
+/* Returns a child that runs a backup command in the service, and fails if any stage of a pipeline
+ * fails. */
+struct offsite_child_process_spec offsite_service_command_spec(struct offsite_command_context *o,
+                                                               const char *service,
+                                                               const char *command);
+/* Like offsite_store_stream, but fails for no bytes, or for the result of compressing no bytes. */
+int offsite_store_dump(struct offsite_command_context *o, const char *label, int from,
+                       json_t *part);
+
+/* ---- offsite_retention.c --------------------------------------------------------------------- */
+
+/* Records that the volume in the backup `index` has passed verification. The newest such backup of
+ * each volume is not deleted. */
+int offsite_mark_verified(struct offsite_command_context *o, const json_t *index,
+                          const char *volume);
+/* Warns if the dump `part` is much smaller than the volume's part `previous`, which may be NULL.
+ * The backup with the larger dump is then kept. */
+void offsite_note_shrunk_dump(struct offsite_command_context *o, const char *label, json_t *part,
+                              const json_t *previous, const char *previous_backup);
+/* Applies the retention after the backup `id` has been stored with `index`. */
+int offsite_delete_old_backups(struct offsite_command_context *o, const json_t *index,
+                               const char *id);
 
 /* ---- offsite_volume.c ------------------------------------------------------------------------ */
 

@@ -4,7 +4,7 @@
  *   1. The index names a part only if the command that produced it has succeeded.
  *   2. A volume that fails costs only that volume: the backup is stored with the volume's previous
  *      part, and the command fails.
- *   3. Old backups are deleted only after a complete one, and only those of the same cluster. */
+ *   3. An incomplete backup displaces no complete one (offsite_retention.c). */
 #include "offsite/offsite.h"
 
 #include "archive_backup/archive_backup.h"
@@ -13,10 +13,10 @@
 #include "json_in/json_in.h"
 #include "loop/loop.h"
 #include "manifest/manifest.h"
-#include "mem/mem.h"
 #include "secret/secret.h"
 #include "token_cache/token_cache.h"
 #include "tunnel_client/tunnel_client.h"
+#include "volume/volume_live.h"
 
 #include <errno.h>
 #include <fcntl.h>
@@ -30,11 +30,6 @@
 #define NO_SERIES         "?match[]=%7Bflotilla_backup%3D%22none%22%7D&start=1&end=7258118400"
 #define ALL_LOGS_QUERY    "/loki/api/v1/series" NO_SERIES
 #define ALL_METRICS_QUERY "/prometheus/api/v1/series" NO_SERIES
-
-enum {
-    /* A part that no backup names may belong to a backup in progress until it is this old. */
-    ORPHAN_AGE_MS = 7 * 24 * 3600 * 1000
-};
 
 struct backup_run {
     struct offsite_command_context *o;
@@ -86,7 +81,7 @@ static int add_cluster_secret(struct backup_run *run)
 
 /* ---- volumes --------------------------------------------------------------------------------- */
 
-/* Stores the producer's output as `part`, or prints that output if `part` is NULL. */
+/* Stores the producer's output as the dump `part`, or prints that output if `part` is NULL. */
 static int run_and_store_or_print_output(struct offsite_command_context *o, const char *label,
                                          struct offsite_child_process_spec producer, json_t *part)
 {
@@ -99,22 +94,13 @@ static int run_and_store_or_print_output(struct offsite_command_context *o, cons
     (void)close(ends[1]);
     uint64_t bytes = 0;
     const bool is_copied =
-        part != NULL ? offsite_store_part_from_fd(o, label, ends[0], part) == CLIENT_OK
+        part != NULL ? offsite_store_dump(o, label, ends[0], part) == CLIENT_OK
                      : offsite_copy_fd_with_progress(o, label, ends[0], STDOUT_FILENO, &bytes);
     if (!is_copied && pid > 0) {
         (void)kill(pid, SIGKILL); /* it may hang */
     }
     (void)close(ends[0]);
     return offsite_wait_for_child(pid) == CLIENT_OK && is_copied ? CLIENT_OK : CLIENT_FAILED;
-}
-
-static struct offsite_child_process_spec
-service_exec_child_spec(struct offsite_command_context *o, const char *service, const char *command)
-{
-    /* Without the slash, the name is ambiguous if several projects have it. */
-    const char *exact = offsite_sprintf(o, "/%s", service);
-    return offsite_flotilla_child_spec(
-        o, OFFSITE_ARGS("exec", exact, "--", "/bin/sh", "-c", command), true);
 }
 
 /* Runs the `backup.prepare` command of a running service, and notes its `backup.dump` command in
@@ -137,24 +123,58 @@ static int run_service_backup_prepare_hook(struct offsite_command_context *o, co
         return CLIENT_OK;
     }
     const char *label = offsite_sprintf(o, "backup.prepare of %s", service);
-    return run_and_store_or_print_output(o, label, service_exec_child_spec(o, service, prepare),
-                                         NULL) == CLIENT_OK
+    return run_and_store_or_print_output(
+               o, label, offsite_service_command_spec(o, service, prepare), NULL) == CLIENT_OK
                ? CLIENT_OK
                : client_fail(o->client, CLIENT_FAILED, "%s has failed", label);
 }
 
-static int store_service_dump_output(struct offsite_command_context *o, const char *label,
-                                     json_t *part)
+static int store_dump(struct offsite_command_context *o, const char *label, json_t *part)
 {
     const char *service = client_text(part, "service");
     const int code = run_and_store_or_print_output(
-        o, label, service_exec_child_spec(o, service, client_text(part, "dump")), part);
-    (void)json_object_set_new(part, "consistent", json_true());
-    if (code != CLIENT_OK || client_number(part, "bytes") == 0) {
-        return client_fail(o->client, CLIENT_FAILED,
-                           "backup.dump of %s has failed, or its output was empty or not stored",
-                           service);
+        o, label, offsite_service_command_spec(o, service, client_text(part, "dump")), part);
+    return code == CLIENT_OK
+               ? CLIENT_OK
+               : client_fail(o->client, CLIENT_FAILED,
+                             "backup.dump of %s has failed, or its output was empty or not stored",
+                             service);
+}
+
+/* Returns the request for the files beside the dump `part`, or NULL if the dump covers them all. */
+static const char *request_for_other_files(struct offsite_command_context *o, const json_t *part)
+{
+    const json_t *covers = json_object_get(part, "covers");
+    const char *request = offsite_sprintf(o, "%c", VOLUME_LIVE_COVERS);
+    JSON_IN_FOREACH (path, covers) {
+        if (strcmp(json_string_value(path), ".") == 0) {
+            return NULL;
+        }
+        request = offsite_sprintf(o, "%s%s\n", request, json_string_value(path));
     }
+    return json_array_size(covers) > 0
+               ? request
+               : offsite_sprintf(o, "%c%s", VOLUME_LIVE_DUMP, client_text(part, "dump"));
+}
+
+/* The files are stored after the dump, so that they include every upload that the dump names. */
+static int store_dump_and_files(struct offsite_command_context *o, const char *label,
+                                const json_t *volume, json_t *part, bool is_prepared)
+{
+    const char *request = request_for_other_files(o, part);
+    json_t *files = offsite_keep_json_until_exit(o, json_object());
+    CLIENT_TRY(store_dump(o, label, part));
+    if (request != NULL) {
+        CLIENT_TRY(offsite_store_files(o, label, volume, request, files));
+        (void)json_object_set(part, "files", files);
+    }
+    const json_t *unsafe = json_object_get(files, "unsafe");
+    const bool is_exact = request != NULL && request[0] == VOLUME_LIVE_COVERS && unsafe != NULL;
+    (void)json_object_set_new(files, "before_load", json_boolean(is_exact));
+    /* Without backup.covers, the dump presumably is of one of the databases. */
+    (void)json_object_set_new(
+        part, "consistent",
+        json_boolean(is_prepared || json_array_size(unsafe) <= (is_exact ? 0 : 1)));
     return CLIENT_OK;
 }
 
@@ -182,14 +202,47 @@ static int store_volume(struct offsite_command_context *o, const json_t *volume,
         }
     }
     if (cli_fleet_field_is_truthy(part, "service")) {
-        return store_service_dump_output(o, label, part);
+        return store_dump_and_files(o, label, volume, part, is_consistent);
     }
+    CLIENT_TRY(
+        offsite_store_files(o, label, volume, offsite_sprintf(o, "%c", VOLUME_LIVE_ALL), part));
+    /* A node of an older version does not look for databases. */
+    const json_t *unsafe = json_object_get(part, "unsafe");
+    is_consistent = is_consistent || (unsafe != NULL && json_array_size(unsafe) == 0);
     (void)json_object_set_new(part, "consistent", json_boolean(is_consistent));
-    return run_and_store_or_print_output(
-        o, label,
-        offsite_flotilla_child_spec(o, OFFSITE_ARGS("volume", "backup", name, "-", "--force"),
-                                    true),
-        part);
+    return CLIENT_OK;
+}
+
+static bool mounts_read_only(const json_t *file, const char *volume)
+{
+    JSON_IN_FOREACH (entry, json_object_get(file, "volumes")) {
+        const char *text = json_string_value(entry);
+        if (bytes_eq_str(bytes_of(text, strcspn(text, ":/")), volume) &&
+            strstr(text, ":ro") == NULL) {
+            return false;
+        }
+    }
+    return true;
+}
+
+/* True if a service of the volume has `backup.skip`, and so has every other one that writes to
+ * it. */
+static bool is_skipped(struct offsite_command_context *o, const json_t *volume)
+{
+    const char *name = client_text(volume, "name");
+    bool is_wanted = false;
+    bool has_skip = false;
+    JSON_IN_FOREACH (service, json_object_get(volume, "services")) {
+        json_t *release = NULL;
+        if (offsite_current_release(o, client_text(service, "name"), &release) != CLIENT_OK) {
+            return false;
+        }
+        const json_t *file = json_object_get(release, "file");
+        const bool skips = json_is_true(json_object_get(json_object_get(file, "backup"), "skip"));
+        has_skip = has_skip || skips;
+        is_wanted = is_wanted || (!skips && !mounts_read_only(file, name));
+    }
+    return has_skip && !is_wanted;
 }
 
 /* Returns the index of this cluster's newest backup, or an empty object. */
@@ -219,10 +272,33 @@ static json_t *volume_part_in_previous_backup(struct backup_run *run, const json
 static void print_stored_part_size(struct offsite_command_context *o, const char *label,
                                    const json_t *part)
 {
-    offsite_print("%s: stored %s, of which %s is new%s", label,
-                  offsite_format_size(o, client_number(part, "bytes")),
-                  offsite_format_size(o, client_number(part, "added")),
-                  offsite_consistency_warning(part));
+    const json_t *files = json_object_get(part, "files");
+    offsite_print(
+        "%s: stored %s, of which %s is new%s", label,
+        offsite_format_size(o, client_number(part, "bytes") + client_number(files, "bytes")),
+        offsite_format_size(o, client_number(part, "added") + client_number(files, "added")),
+        offsite_consistency_warning(part));
+}
+
+static void report_stored_volume(struct backup_run *run, const json_t *volume, json_t *part)
+{
+    const char *label = offsite_sprintf(run->o, "volume %s", client_text(volume, "name"));
+    const json_t *files = offsite_files_of(part);
+    print_stored_part_size(run->o, label, part);
+    JSON_IN_FOREACH (database, json_object_get(files, "left_out")) {
+        offsite_print("%s: the dump replaces the %s database at %s", label,
+                      client_text(database, "system"), client_text(database, "path"));
+    }
+    JSON_IN_FOREACH (database, json_object_get(files, "unsafe")) {
+        if (json_is_false(json_object_get(part, "consistent"))) {
+            offsite_print("%s: the %s database at %s needs backup.dump", label,
+                          client_text(database, "system"), client_text(database, "path"));
+        }
+    }
+    if (files != part) {
+        const json_t *previous = volume_part_in_previous_backup(run, volume);
+        offsite_note_shrunk_dump(run->o, label, part, previous, client_text(run->previous, "id"));
+    }
 }
 
 static void note_anonymous_volume(struct backup_run *run, const json_t *volume, json_t *part)
@@ -262,11 +338,15 @@ static int back_up_volumes(struct backup_run *run, const json_t *volumes)
         if (!has_data_to_back_up(volume)) {
             continue; /* it was deleted, or has never had any data */
         }
+        if (is_skipped(o, volume)) {
+            offsite_print("volume %s: left out because of backup.skip", name);
+            continue;
+        }
         json_t *part = offsite_keep_json_until_exit(
             o, json_pack("{s:s,s:s}", "node", client_text(volume, "node"), "made",
                          client_text(volume, "made")));
         if (store_volume(o, volume, part) == CLIENT_OK) {
-            print_stored_part_size(o, offsite_sprintf(o, "volume %s", name), part);
+            report_stored_volume(run, volume, part);
         } else {
             run->failed = offsite_sprintf(o, "%s, volume %s", run->failed, name);
             part = volume_part_in_previous_backup(run, volume);
@@ -291,7 +371,7 @@ static int store_logs_of_node(struct backup_run *run, const char *label, uint32_
     }
     CLIENT_TRY(
         tunnel_client_open(run->o->client, node, BACKUP_LOGS_TUNNEL, bytes_of_str(proof), &tunnel));
-    const int code = offsite_store_part_from_fd(run->o, label, tunnel_client_fd(tunnel), part);
+    const int code = offsite_store_stream(run->o, label, tunnel_client_fd(tunnel), NULL, part);
     if (code != CLIENT_OK) {
         tunnel_client_abort(tunnel);
         return code;
@@ -355,8 +435,10 @@ static void back_up_logs_of_all_nodes(struct backup_run *run, const json_t *memb
 static const char *add_part_tags(struct offsite_command_context *o, const char *tags, json_t *parts)
 {
     for (void *at = json_object_iter(parts); at != NULL; at = json_object_iter_next(parts, at)) {
-        tags = offsite_sprintf(o, "%s,part:%s", tags,
-                               client_text(json_object_iter_value(at), "snapshot"));
+        for (const json_t *part = json_object_iter_value(at); part != NULL;
+             part = json_object_get(part, "files")) {
+            tags = offsite_sprintf(o, "%s,part:%s", tags, client_text(part, "snapshot"));
+        }
     }
     return tags;
 }
@@ -381,84 +463,6 @@ static int store_main_snapshot(struct backup_run *run, const char **ret_id)
     offsite_print("Uploading the state, streams, release archives and images");
     return offsite_run_restic_backup(
         o, OFFSITE_ARGS("backup", "--json", "--quiet", "--tag", tags, "."), run->stage, ret_id);
-}
-
-static bool is_snapshot_of_this_cluster(const struct offsite_command_context *o,
-                                        const json_t *snapshot)
-{
-    return strcmp(offsite_cluster_of(snapshot), o->cluster_id) == 0;
-}
-
-/* Returns the backups of this cluster beyond the newest `keep` complete ones. Moves the others to
- * `kept`. */
-static json_t *select_expired(struct backup_run *run, json_t *backups, const char *new_id,
-                              uint64_t keep, json_t *kept)
-{
-    json_t *expired = offsite_keep_json_until_exit(run->o, json_array());
-    uint64_t count = 1;
-    for (size_t i = 0; i < json_array_size(backups); i++) {
-        json_t *backup = json_array_get(backups, i);
-        const bool may_expire = is_snapshot_of_this_cluster(run->o, backup) &&
-                                !cli_fleet_field_is(backup, "short_id", new_id);
-        (void)json_array_append(may_expire && count >= keep ? expired : kept, backup);
-        count += may_expire && !offsite_has_tag(backup, "incomplete");
-    }
-    return expired;
-}
-
-static bool is_part_referenced_by_backups(struct offsite_command_context *o, const json_t *part,
-                                          const json_t *backups)
-{
-    const char *tag = offsite_sprintf(o, "part:%.*s", OFFSITE_ID_LEN, client_text(part, "id"));
-    JSON_IN_FOREACH (backup, backups) {
-        if (offsite_has_tag(backup, tag)) {
-            return true;
-        }
-    }
-    return false;
-}
-
-static bool is_older_than_orphan_age(const json_t *part)
-{
-    const uint64_t time_ms = cli_fleet_time_field(part, "time");
-    return time_ms > 0 && time_ms + ORPHAN_AGE_MS < loop_wall_clock();
-}
-
-static int delete_old_backups(struct backup_run *run, const char *new_id, uint64_t keep)
-{
-    struct offsite_command_context *o = run->o;
-    json_t *backups = NULL;
-    json_t *parts = NULL;
-    json_t *kept = offsite_keep_json_until_exit(o, json_array());
-    CLIENT_TRY(offsite_list_snapshots_by_tag(o, OFFSITE_TAG, &backups));
-    const json_t *expired = select_expired(run, backups, new_id, keep, kept);
-    if (json_array_size(expired) == 0) {
-        return CLIENT_OK;
-    }
-    CLIENT_TRY(offsite_list_snapshots_by_tag(o, OFFSITE_PART_TAG, &parts));
-    const char **args =
-        mem_alloc_array(json_array_size(expired) + json_array_size(parts) + 4, sizeof(*args));
-    size_t count = 0;
-    args[count++] = "forget";
-    args[count++] = "--quiet";
-    args[count++] = "--prune";
-    JSON_IN_FOREACH (backup, expired) {
-        args[count++] = client_text(backup, "id");
-    }
-    JSON_IN_FOREACH (part, parts) {
-        if (is_snapshot_of_this_cluster(o, part) && !is_part_referenced_by_backups(o, part, kept) &&
-            (is_part_referenced_by_backups(o, part, expired) || is_older_than_orphan_age(part))) {
-            args[count++] = client_text(part, "id");
-        }
-    }
-    const struct offsite_child_process_spec restic = offsite_restic_child_spec(o, args);
-    mem_free(args);
-    offsite_print("Deleting old backups: %zu", json_array_size(expired));
-    return offsite_run_child(o, &restic) == CLIENT_OK
-               ? CLIENT_OK
-               : client_fail(o->client, CLIENT_FAILED,
-                             "backup %s is complete, but restic could not delete the old backups",
-                             new_id);
 }
 
 static int stage_cluster_state_snapshot(struct backup_run *run)
@@ -495,10 +499,10 @@ static int take_backup(struct backup_run *run)
     if (offsite_run_child(o, &unlock) != CLIENT_OK) {
         return client_fail(o->client, CLIENT_FAILED, "restic cannot open the repository");
     }
-    run->index =
-        offsite_keep_json_until_exit(o, json_pack("{s:i,s:s,s:O,s:{},s:{},s:{}}", "version", 1,
-                                                  "time", offsite_format_current_time(o), "members",
-                                                  members, "volumes", "logs", "need_data"));
+    run->index = offsite_keep_json_until_exit(
+        o, json_pack("{s:i,s:s,s:O,s:{},s:{},s:{}}", "version", OFFSITE_INDEX_VERSION, "time",
+                     offsite_format_current_time(o), "members", members, "volumes", "logs",
+                     "need_data"));
     /* The state is saved first. A message that is acknowledged meanwhile is then delivered again
      * after a restore, instead of missing from both the stream and the database. */
     CLIENT_TRY(offsite_api_get_json(o, CLI_VOLUMES, &known));
@@ -510,14 +514,13 @@ static int take_backup(struct backup_run *run)
     }
     CLIENT_TRY(store_main_snapshot(run, &id));
     if (run->failed[0] != '\0') {
+        (void)offsite_delete_old_backups(o, run->index, id);
         return client_fail(o->client, CLIENT_FAILED,
                            "backup %s is incomplete: it has no new copy of %s", id,
                            run->failed + 2);
     }
     offsite_print("Backup %s is complete.", id);
-    const uint64_t keep =
-        o->options->keep > 0 ? o->options->keep : client_number(o->repository, "keep");
-    return keep > 0 ? delete_old_backups(run, id, keep) : CLIENT_OK;
+    return offsite_delete_old_backups(o, run->index, id);
 }
 
 int offsite_backup(struct offsite_command_context *o)

@@ -129,6 +129,7 @@ pid_t offsite_spawn_child(const struct offsite_command_context *o,
         .owner_of = child->owner_of,
         .input = child->input != 0 ? child->input : PROGRAM_DEV_NULL,
         .output = child->output != 0 ? child->output : PROGRAM_DEV_NULL,
+        .has_low_priority = strcmp(child->argv[0], "restic") == 0,
         .parent_death_signal = SIGINT,
         .inherits_descriptors = true};
     struct err_note note = {{0}};
@@ -183,9 +184,8 @@ struct offsite_child_process_spec offsite_flotilla_child_spec(struct offsite_com
     return (struct offsite_child_process_spec){.argv = argv};
 }
 
-/* Reads like read(2), but fails with ETIME if nothing arrives within the idle timeout. */
-static ssize_t read_with_idle_timeout(const struct offsite_command_context *o, int from,
-                                      uint8_t *chunk)
+ssize_t offsite_read_with_idle_timeout(const struct offsite_command_context *o, int from,
+                                       uint8_t *dest, size_t max)
 {
     const struct timespec timeout = {.tv_sec = (time_t)o->options->idle_timeout_s};
     struct pollfd input = {.fd = from, .events = POLLIN};
@@ -193,7 +193,14 @@ static ssize_t read_with_idle_timeout(const struct offsite_command_context *o, i
         errno = ETIME;
         return -1;
     }
-    return read(from, chunk, COPY_BYTES);
+    return read(from, dest, max);
+}
+
+const char *offsite_read_error(struct offsite_command_context *o)
+{
+    return errno == ETIME ? offsite_sprintf(o, "no data has arrived for %llu s",
+                                            (unsigned long long)o->options->idle_timeout_s)
+                          : strerrordesc_np(errno);
 }
 
 bool offsite_copy_fd_with_progress(struct offsite_command_context *o, const char *label, int from,
@@ -203,7 +210,7 @@ bool offsite_copy_fd_with_progress(struct offsite_command_context *o, const char
     clk_ns report_at = loop_clock() + PROGRESS_EVERY;
     ssize_t got = 0;
     *ret_bytes = 0;
-    while ((got = read_with_idle_timeout(o, from, chunk)) > 0 &&
+    while ((got = offsite_read_with_idle_timeout(o, from, chunk, COPY_BYTES)) > 0 &&
            file_write_fd(to, bytes_of(chunk, (size_t)got)) == ERR_OK) {
         *ret_bytes += (uint64_t)got;
         if (loop_clock() >= report_at) {
@@ -211,14 +218,10 @@ bool offsite_copy_fd_with_progress(struct offsite_command_context *o, const char
             offsite_print("%s: %s so far", label, offsite_format_size(o, *ret_bytes));
         }
     }
-    const int cause = errno;
-    mem_free(chunk);
-    if (got != 0 && cause == ETIME) {
-        (void)client_fail(o->client, CLIENT_FAILED, "%s: no data has arrived for %llu s", label,
-                          (unsigned long long)o->options->idle_timeout_s);
-    } else if (got != 0 && cause != EPIPE) { /* a reader that has gone prints its own error */
-        (void)client_fail(o->client, CLIENT_FAILED, "%s: %s", label, strerrordesc_np(cause));
+    if (got != 0 && errno != EPIPE) { /* a reader that has gone prints its own error */
+        (void)client_fail(o->client, CLIENT_FAILED, "%s: %s", label, offsite_read_error(o));
     }
+    mem_free(chunk);
     return got == 0;
 }
 

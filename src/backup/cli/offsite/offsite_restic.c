@@ -74,17 +74,9 @@ static uint64_t snapshot_time_ms(const json_t *snapshot)
 
 uint64_t offsite_sequence_of(const json_t *snapshot)
 {
-    const json_t *tags = json_object_get(snapshot, "tags");
-    const struct bytes prefix = BYTES_LITERAL(OFFSITE_SEQUENCE_TAG);
+    const struct bytes text = bytes_of_str(offsite_tag_value(snapshot, OFFSITE_SEQUENCE_TAG));
     uint64_t sequence = 0;
-    JSON_IN_FOREACH (tag, tags) {
-        const struct bytes text = bytes_of(json_string_value(tag), json_string_length(tag));
-        if (bytes_has_prefix(text, prefix) &&
-            text_parse_u64(bytes_from(text, prefix.len), &sequence) == ERR_OK) {
-            return sequence;
-        }
-    }
-    return 0;
+    return text_parse_u64(text, &sequence) == ERR_OK ? sequence : 0;
 }
 
 static bool is_newer_snapshot(const json_t *snapshot, const json_t *other)
@@ -128,16 +120,21 @@ bool offsite_has_tag(const json_t *snapshot, const char *tag)
     return false;
 }
 
-const char *offsite_cluster_of(const json_t *snapshot)
+const char *offsite_tag_value(const json_t *snapshot, const char *prefix)
 {
     const json_t *tags = json_object_get(snapshot, "tags");
     JSON_IN_FOREACH (tag, tags) {
         const char *text = json_string_value(tag);
-        if (text != NULL && strncmp(text, "cluster:", strlen("cluster:")) == 0) {
-            return text + strlen("cluster:");
+        if (text != NULL && strncmp(text, prefix, strlen(prefix)) == 0) {
+            return text + strlen(prefix);
         }
     }
     return "";
+}
+
+const char *offsite_cluster_of(const json_t *snapshot)
+{
+    return offsite_tag_value(snapshot, "cluster:");
 }
 
 const json_t *offsite_newest_of_cluster(const json_t *list, const char *cluster)
@@ -170,8 +167,8 @@ int offsite_run_restic_backup(struct offsite_command_context *o, const char *con
     return read_snapshot_id(o, run_child_for_json_output(o, restic), ret_id);
 }
 
-int offsite_store_part_from_fd(struct offsite_command_context *o, const char *label, int from,
-                               json_t *part)
+int offsite_store_stream(struct offsite_command_context *o, const char *label, int from,
+                         struct offsite_filter *filter, json_t *part)
 {
     const char *tags = offsite_sprintf(o, OFFSITE_PART_TAG ",cluster:%s", o->cluster_id);
     struct offsite_child_process_spec restic = offsite_restic_child_spec(
@@ -185,19 +182,21 @@ int offsite_store_part_from_fd(struct offsite_command_context *o, const char *la
     restic.input = ends[0];
     const pid_t pid = spawn_capturing_output(o, &restic);
     (void)close(ends[0]);
-    const bool is_copied = offsite_copy_fd_with_progress(o, label, from, ends[1], &bytes);
+    const bool is_copied = filter != NULL
+                               ? filter->copy(filter, from, ends[1], &bytes)
+                               : offsite_copy_fd_with_progress(o, label, from, ends[1], &bytes);
     (void)close(ends[1]);
     const json_t *summary = wait_for_child_json_output(o, &restic, pid);
     CLIENT_TRY(read_snapshot_id(o, is_copied ? summary : NULL, &id));
     (void)json_object_set_new(part, "snapshot", json_string(id));
     (void)json_object_set_new(part, "bytes", json_integer((json_int_t)bytes));
-    (void)json_object_set_new(part, "added",
-                              json_integer((json_int_t)client_number(summary, "data_added")));
+    const uint64_t added = min_u64(client_number(summary, "data_added"), bytes);
+    (void)json_object_set_new(part, "added", json_integer((json_int_t)added));
     return CLIENT_OK;
 }
 
-int offsite_fetch_part(struct offsite_command_context *o, const char *label, const json_t *part,
-                       int to)
+int offsite_fetch_stream(struct offsite_command_context *o, const char *label, const json_t *part,
+                         struct offsite_filter *filter, int to)
 {
     struct offsite_child_process_spec restic = offsite_restic_child_spec(
         o, OFFSITE_ARGS("dump", "--quiet", "--no-lock", "--", client_text(part, "snapshot"),
@@ -208,7 +207,9 @@ int offsite_fetch_part(struct offsite_command_context *o, const char *label, con
     restic.output = ends[1];
     const pid_t pid = offsite_spawn_child(o, &restic);
     (void)close(ends[1]);
-    const bool is_copied = offsite_copy_fd_with_progress(o, label, ends[0], to, &bytes);
+    const bool is_copied = filter != NULL
+                               ? filter->copy(filter, ends[0], to, &bytes)
+                               : offsite_copy_fd_with_progress(o, label, ends[0], to, &bytes);
     (void)close(ends[0]);
     if (offsite_wait_for_child(pid) != CLIENT_OK || !is_copied ||
         bytes != client_number(part, "bytes")) {
@@ -226,12 +227,15 @@ size_t offsite_verify_parts(struct offsite_command_context *o, const char *kind,
     for (void *at = json_object_iter(parts); at != NULL; at = json_object_iter_next(parts, at)) {
         const json_t *part = json_object_iter_value(at);
         const char *label = offsite_sprintf(o, "%s %s", kind, json_object_iter_key(at));
-        if (offsite_fetch_part(o, label, part, null) != CLIENT_OK) {
+        const json_t *files = json_object_get(part, "files");
+        if (offsite_fetch_part(o, label, part, null) != CLIENT_OK ||
+            (files != NULL && offsite_fetch_part(o, label, files, null) != CLIENT_OK)) {
             failures++;
             continue;
         }
         offsite_print(
-            "%s: intact, %s from %s%s", label, offsite_format_size(o, client_number(part, "bytes")),
+            "%s: intact, %s from %s%s", label,
+            offsite_format_size(o, client_number(part, "bytes") + client_number(files, "bytes")),
             offsite_format_age(o, client_text(part, "time")), offsite_consistency_warning(part));
     }
     (void)close(null);
@@ -313,7 +317,8 @@ int offsite_read_backup_index(struct offsite_command_context *o, const char *id,
     json_t *index = run_child_for_json_output(
         o, offsite_restic_child_spec(
                o, OFFSITE_ARGS("dump", "--quiet", "--no-lock", "--", id, "/index.json")));
-    if (client_number(index, "version") != 1) {
+    if (client_number(index, "version") < 1 ||
+        client_number(index, "version") > OFFSITE_INDEX_VERSION) {
         return client_next(
             client_fail(o->client, CLIENT_FAILED,
                         "backup %s is missing, unreadable or from a newer version of Flotilla", id),

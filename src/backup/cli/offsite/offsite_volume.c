@@ -20,6 +20,7 @@
 
 #include <errno.h>
 #include <fcntl.h>
+#include <stdlib.h>
 #include <unistd.h>
 
 #define WAIT_REPORT_EVERY CLK_S(15)
@@ -227,8 +228,7 @@ static int run_dump_loader(struct offsite_command_context *o, const char *volume
     CLIENT_TRY(offsite_fetch_part(o, label, part, fd));
     offsite_print("%s: loading the dump in the temporary service %s", label, loader);
     CLIENT_TRY(deploy_dump_loader_service(o, loader, release, parts));
-    struct offsite_child_process_spec child = offsite_flotilla_child_spec(
-        o, OFFSITE_ARGS("exec", loader, "--", "/bin/sh", "-c", command), true);
+    struct offsite_child_process_spec child = offsite_service_command_spec(o, loader, command);
     child.input = fd;
     child.activity = offsite_sprintf(o, "loading the dump of %s", label);
     return lseek(fd, 0, SEEK_SET) == 0 && offsite_run_child(o, &child) == CLIENT_OK
@@ -278,7 +278,7 @@ static int post_volume_action(struct offsite_command_context *o, const json_t *q
     return client_do(o->client, HTTP1_METHOD_POST, bytes_of_str(target), bytes_of(NULL, 0));
 }
 
-/* Unpacks the files of `part` into a new directory, which stays empty for a dump. */
+/* Unpacks the files of `part` into a new directory, which may stay empty for a dump. */
 static int unpack_part_into_volume_directory(struct offsite_command_context *o, const char *label,
                                              const json_t *part, uint32_t node,
                                              const char *directory)
@@ -292,8 +292,9 @@ static int unpack_part_into_volume_directory(struct offsite_command_context *o, 
                              "--file=-", "."),
         .cwd = o->dir,
         .output = tunnel_client_fd(tunnel)};
-    const int code = is_dump(part) ? offsite_run_child(o, &empty)
-                                   : offsite_fetch_part(o, label, part, empty.output);
+    const json_t *files = offsite_files_before_load(part);
+    const int code = files == NULL ? offsite_run_child(o, &empty)
+                                   : offsite_fetch_part(o, label, files, empty.output);
     const int unpacked = tunnel_client_finish(tunnel);
     return code != CLIENT_OK ? code : unpacked;
 }
@@ -322,6 +323,15 @@ static int stage_volume(struct offsite_command_context *o, const char *volume, c
     return unpack_part_into_volume_directory(o, label, part, (uint32_t)node_id, directory);
 }
 
+/* `query` is the volume's entry in `queries`. */
+static int add_remaining_files(struct offsite_command_context *o, const char *volume,
+                               const json_t *part, const char *query)
+{
+    const uint32_t node = (uint32_t)strtoul(strchr(query, '=') + 1, NULL, 10);
+    return offsite_add_files_after_load(o, offsite_sprintf(o, "volume %s", volume), part, node,
+                                        strrchr(query, '=') + 1);
+}
+
 /* Loads the dumps last, because a loader needs all volumes of its service. */
 static int stage_volumes(struct offsite_command_context *o, json_t *parts, const json_t *nodes,
                          json_t *queries)
@@ -341,6 +351,7 @@ static int stage_volumes(struct offsite_command_context *o, json_t *parts, const
     json_object_foreach(parts, volume, part)
     {
         CLIENT_TRY(is_dump(part) ? load_dump(o, volume, parts) : CLIENT_OK);
+        CLIENT_TRY(add_remaining_files(o, volume, part, client_text(queries, volume)));
     }
     return CLIENT_OK;
 }

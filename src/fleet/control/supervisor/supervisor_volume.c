@@ -291,9 +291,26 @@ static void on_tunnel_closed(void *self)
     }
 }
 
-/* The argument is "backup DIRECTORY", "restore DIRECTORY" or "check DIRECTORY". A restore never
- * replaces a directory, so none of these can harm a volume. The argument "offer" makes the node
- * publish its resources, which it must before it can take a volume. */
+/* Returns false unless `word` names an action that transfers an archive. */
+static bool parse_transfer_action(struct bytes word, uint32_t *ret_action)
+{
+    static const char *const ACTIONS[] = {[SHIM_VOLUME_BACKUP] = "backup",
+                                        [SHIM_VOLUME_RESTORE] = "restore",
+                                        [SHIM_VOLUME_COPY_LIVE] = "copy",
+                                        [SHIM_VOLUME_MERGE] = "merge",
+                                        [SHIM_VOLUME_FILL] = "fill"};
+    for (uint32_t action = 0; action < COUNT_OF(ACTIONS); action++) {
+        if (ACTIONS[action] != NULL && bytes_eq_str(word, ACTIONS[action])) {
+            *ret_action = action;
+            return true;
+        }
+    }
+    return false;
+}
+
+/* The argument is "ACTION DIRECTORY" or "check DIRECTORY". Only "merge" and "fill" change a
+ * directory that exists, and they wait until no instance uses it. The argument "offer" makes the
+ * node publish its resources, which it must before it can take a volume. */
 static enum err open_volume_tunnel(struct tunnel_handler *handler,
                                    const struct tunnel_request *request, int *ret_fd,
                                    struct err_note *note)
@@ -303,13 +320,13 @@ static enum err open_volume_tunnel(struct tunnel_handler *handler,
     const bool restores = bytes_eq_str(word, "restore");
     const bool offers = bytes_eq_str(word, "offer");
     const bool checks = offers || bytes_eq_str(word, "check");
-    const struct shim_volume_job wanted = {
-        .action = restores ? SHIM_VOLUME_RESTORE : SHIM_VOLUME_BACKUP,
+    struct shim_volume_job wanted = {
         .directory = bytes_from(request->argument, min_u64(word.len + 1, request->argument.len))};
     struct spawner_volume_request *job = NULL;
     int pair[2];
-    if (!restores && !checks && !bytes_eq_str(word, "backup")) {
-        return err_note_set(note, ERR_BAD_INPUT, "expected backup, restore or check");
+    if (!checks && !parse_transfer_action(word, &wanted.action)) {
+        return err_note_set(note, ERR_BAD_INPUT,
+                            "expected backup, restore, copy, merge, fill or check");
     }
     if (offers) {
         s->is_offer_requested = true;

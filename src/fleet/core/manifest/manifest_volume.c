@@ -257,7 +257,7 @@ const char *manifest_validate_volumes(const struct manifest *m)
     if (m->volumes.count > 0 && m->job.each_node) {
         return "a volume is on one node, so a job with volumes cannot set job.each_node";
     }
-    if (m->backup.given && (m->volumes.count == 0 || m->job.given)) {
+    if (m->backup.given && !m->backup.skip && (m->volumes.count == 0 || m->job.given)) {
         return "\"backup\" is for a service with volumes";
     }
     if ((m->backup.dump.len > 0) != (m->backup.restore.len > 0)) {

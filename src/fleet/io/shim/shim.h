@@ -316,7 +316,10 @@ enum shim_volume_action {
     SHIM_VOLUME_CREATE = 1,
     SHIM_VOLUME_REMOVE,
     SHIM_VOLUME_BACKUP,
-    SHIM_VOLUME_RESTORE
+    SHIM_VOLUME_RESTORE,
+    SHIM_VOLUME_COPY_LIVE, /* this action and the next two are in volume_live.h */
+    SHIM_VOLUME_MERGE,
+    SHIM_VOLUME_FILL /* a merge that replaces no file */
 };
 
 struct shim_volume_job {

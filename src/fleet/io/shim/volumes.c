@@ -6,6 +6,8 @@
 #include "shim/runner_priv.h"
 
 #include "mem/mem.h"
+#include "process/program.h"
+#include "volume/volume_live.h"
 
 #include <errno.h>
 #include <fcntl.h>
@@ -85,10 +87,17 @@ static enum err run_volume_job(uid_t owner, const struct shim_volume_job *job,
     if (job->action == SHIM_VOLUME_CREATE || job->action == SHIM_VOLUME_REMOVE) {
         return (job->action == SHIM_VOLUME_CREATE ? volume_create : volume_remove)(path, note);
     }
-    if (archive < 0 || (job->action != SHIM_VOLUME_BACKUP && job->action != SHIM_VOLUME_RESTORE)) {
+    if (archive < 0 || job->action > SHIM_VOLUME_FILL) {
         return err_note_set(
             note, ERR_UNSUPPORTED,
             "this node's spawner is from an older version: run flotilla upgrade as root");
+    }
+    program_drop_oom_protection();
+    if (job->action == SHIM_VOLUME_COPY_LIVE) {
+        return volume_copy_live(path, archive, note);
+    }
+    if (job->action == SHIM_VOLUME_MERGE || job->action == SHIM_VOLUME_FILL) {
+        return volume_merge(path, archive, job->action == SHIM_VOLUME_MERGE, note);
     }
     return (job->action == SHIM_VOLUME_BACKUP ? volume_backup : volume_restore)(path, archive,
                                                                                 note);

@@ -165,16 +165,28 @@ enum err volume_remove(const char *path, struct err_note *note)
     return err;
 }
 
+enum err volume_open_locked(const char *path, int lock, int *ret_dir, int *ret_contents,
+                            struct err_note *note)
+{
+    const int dir = open(path, VOLUME_DIR_FLAGS);
+    (void)flock(dir, lock);
+    enum err err = volume_check_complete(path, note);
+    const int contents = err == ERR_OK ? openat(dir, VOLUME_CONTENTS, VOLUME_DIR_FLAGS) : -1;
+    if (contents < 0) {
+        volume_close_fd(dir);
+        return err != ERR_OK ? err : volume_errno_error(note, "open", path);
+    }
+    *ret_dir = dir;
+    *ret_contents = contents;
+    return ERR_OK;
+}
+
 enum err volume_backup(const char *path, int to, struct err_note *note)
 {
-    int dir = open(path, VOLUME_DIR_FLAGS);
-    (void)flock(dir, LOCK_SH);
-    enum err err = volume_check_complete(path, note);
-    int contents = openat(dir, VOLUME_CONTENTS, VOLUME_DIR_FLAGS);
-    if (err == ERR_OK) {
-        err = contents >= 0 ? volume_pack(contents, to, note)
-                            : volume_errno_error(note, "open", path);
-    }
+    int dir = -1;
+    int contents = -1;
+    TRY(volume_open_locked(path, LOCK_SH, &dir, &contents, note));
+    const enum err err = volume_pack(contents, to, note);
     volume_close_fd(contents);
     volume_close_fd(dir);
     return err;

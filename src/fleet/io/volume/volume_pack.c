@@ -70,11 +70,11 @@ static uint32_t host_id_to_archive_owner_id(uint32_t id)
     return volume_is_container_uid_or_gid(id) ? id - MANIFEST_CONTAINER_ID_BASE : id;
 }
 
-static enum err write_tar_header(struct volume_packer *p, const struct volume_tree_entry *entry,
-                                 enum tar_type type, const char *target)
+enum err volume_packer_add_header(struct volume_packer *p, const struct volume_tree_entry *entry,
+                                  uint8_t type, const char *target)
 {
     const struct stat *status = &entry->status;
-    const struct tar_header head = {.type = (uint8_t)type,
+    const struct tar_header head = {.type = type,
                                     .mode = status->st_mode & ALLPERMS,
                                     .user = host_id_to_archive_owner_id(status->st_uid),
                                     .group = host_id_to_archive_owner_id(status->st_gid),
@@ -140,14 +140,14 @@ static const char *find_hard_link_target(struct volume_packer *p,
 
 static enum err pack_file(struct volume_packer *p, struct volume_tree_entry entry)
 {
-    int fd = openat(entry.parent, entry.name, O_RDONLY | O_NOFOLLOW | O_NONBLOCK | O_CLOEXEC);
+    int fd = openat(entry.parent, entry.name, VOLUME_FILE_FLAGS);
     enum err err = ERR_OK;
     if (fd < 0 || fstat(fd, &entry.status) != 0) {
         err = errno == ENOENT ? ERR_OK : volume_errno_error(p->walk.note, "read", entry.path);
     } else if (S_ISREG(entry.status.st_mode)) {
         const char *first = entry.status.st_nlink > 1 ? find_hard_link_target(p, &entry) : NULL;
-        err = write_tar_header(p, &entry, first != NULL ? TAR_HARD_LINK : TAR_FILE,
-                               first != NULL ? first : "");
+        err = volume_packer_add_header(p, &entry, first != NULL ? TAR_HARD_LINK : TAR_FILE,
+                                       first != NULL ? first : "");
         if (err == ERR_OK && first == NULL) {
             err = write_file_contents(p, fd, &entry);
         }
@@ -156,48 +156,85 @@ static enum err pack_file(struct volume_packer *p, struct volume_tree_entry entr
     return err;
 }
 
-static enum err pack_entry(struct volume_tree_visitor *walk, const struct volume_tree_entry *entry)
+enum err volume_packer_add_copy(struct volume_packer *p, struct volume_tree_entry entry, int copy)
 {
-    struct volume_packer *p = CONTAINER_OF(walk, struct volume_packer, walk);
+    struct stat status;
+    if (fstat(copy, &status) != 0) {
+        return volume_errno_error(p->walk.note, "read the copy of", entry.path);
+    }
+    entry.status.st_size = status.st_size;
+    TRY(volume_packer_add_header(p, &entry, TAR_FILE, ""));
+    return write_file_contents(p, copy, &entry);
+}
+
+enum err volume_packer_add(struct volume_packer *p, const struct volume_tree_entry *entry)
+{
     const mode_t mode = entry->status.st_mode;
     if (S_ISREG(mode)) {
         return pack_file(p, *entry);
     }
     if (S_ISDIR(mode) || S_ISFIFO(mode)) {
-        return write_tar_header(p, entry, S_ISDIR(mode) ? TAR_DIRECTORY : TAR_FIFO, "");
+        return volume_packer_add_header(p, entry, S_ISDIR(mode) ? TAR_DIRECTORY : TAR_FIFO, "");
     }
     if (!S_ISLNK(mode)) {
         return ERR_OK;
     }
     const ssize_t len = readlinkat(entry->parent, entry->name, p->target, sizeof(p->target) - 1);
     if (len < 0) {
-        return errno == ENOENT ? ERR_OK : volume_errno_error(walk->note, "read", entry->path);
+        return errno == ENOENT ? ERR_OK : volume_errno_error(p->walk.note, "read", entry->path);
     }
     p->target[len] = '\0';
-    return write_tar_header(p, entry, TAR_LINK, p->target);
+    return volume_packer_add_header(p, entry, TAR_LINK, p->target);
 }
 
-static enum err pack_all(struct volume_packer *p, int dir)
+static enum err pack_entry(struct volume_tree_visitor *walk, const struct volume_tree_entry *entry)
+{
+    return volume_packer_add(CONTAINER_OF(walk, struct volume_packer, walk), entry);
+}
+
+struct volume_packer *volume_packer_new(int to, struct err_note *note)
+{
+    struct volume_packer *p = mem_alloc(sizeof(*p));
+    p->walk = (struct volume_tree_visitor){pack_entry, note};
+    p->to = to;
+    return p;
+}
+
+void volume_packer_free(struct volume_packer *p)
+{
+    tdestroy(p->linked, mem_free);
+    mem_free(p);
+}
+
+enum err volume_packer_begin(struct volume_packer *p, int dir)
 {
     struct volume_tree_entry top = {.path = "./"};
-    uint8_t *block = NULL;
     if (fstat(dir, &top.status) != 0) {
         return volume_errno_error(p->walk.note, "read", "the volume");
     }
-    TRY(write_tar_header(p, &top, TAR_DIRECTORY, ""));
-    TRY(volume_walk_tree(dir, &p->walk));
+    TRY(volume_packer_add_header(p, &top, TAR_DIRECTORY, ""));
+    return flush_chunk(p);
+}
+
+enum err volume_packer_finish(struct volume_packer *p)
+{
+    uint8_t *block = NULL;
     TRY(append_zeroed_tar_block(p, &block));
     TRY(append_zeroed_tar_block(p, &block));
     return flush_chunk(p);
 }
 
+static enum err pack_all(struct volume_packer *p, int dir)
+{
+    TRY(volume_packer_begin(p, dir));
+    TRY(volume_walk_tree(dir, &p->walk));
+    return volume_packer_finish(p);
+}
+
 enum err volume_pack(int dir, int to, struct err_note *note)
 {
-    struct volume_packer *p = mem_alloc(sizeof(*p));
-    p->walk = (struct volume_tree_visitor){pack_entry, note};
-    p->to = to;
-    enum err err = pack_all(p, dir);
-    tdestroy(p->linked, mem_free);
-    mem_free(p);
+    struct volume_packer *p = volume_packer_new(to, note);
+    const enum err err = pack_all(p, dir);
+    volume_packer_free(p);
     return err;
 }

@@ -31,6 +31,7 @@ struct file_attributes {
 struct volume_unpacker {
     int dir;
     int from;
+    struct volume_unpack_filter *filter;
     struct err_note *note;
     struct tar_reader tar;
     /* The attributes of directories are set last, since they may forbid adding files. Each record
@@ -279,11 +280,20 @@ static enum err read_end_marker(struct volume_unpacker *u)
     return ERR_OK;
 }
 
+static enum err skip_member(struct volume_unpacker *u)
+{
+    for (uint64_t left = u->tar.member.size; left > 0; left -= min_u64(left, sizeof(u->chunk))) {
+        TRY(tar_reader_read(&u->tar, u->chunk, min_u64(left, sizeof(u->chunk))));
+    }
+    return ERR_OK;
+}
+
 static enum err unpack_all(struct volume_unpacker *u)
 {
     TRY(read_first_member(u));
     while (!u->tar.is_at_end) {
-        TRY(unpack_member(u, &u->tar.member));
+        const bool is_skipped = u->filter != NULL && u->filter->skips(u->filter, &u->tar.member);
+        TRY(is_skipped ? skip_member(u) : unpack_member(u, &u->tar.member));
         TRY(tar_reader_next(&u->tar));
     }
     TRY(read_end_marker(u));
@@ -292,9 +302,16 @@ static enum err unpack_all(struct volume_unpacker *u)
 
 enum err volume_unpack(int dir, int from, struct err_note *note)
 {
+    return volume_unpack_filtered(dir, from, NULL, note);
+}
+
+enum err volume_unpack_filtered(int dir, int from, struct volume_unpack_filter *filter,
+                                struct err_note *note)
+{
     struct volume_unpacker *u = mem_alloc(sizeof(*u));
     u->dir = dir;
     u->from = from;
+    u->filter = filter;
     u->note = note;
     buf_init(&u->directories, DIRECTORIES_BYTES_MAX);
     tar_reader_init(&u->tar, (struct tar_reader_options){.read = read_archive,

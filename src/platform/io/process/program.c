@@ -13,8 +13,16 @@
 #include <stdlib.h>
 #include <sys/mman.h>
 #include <sys/prctl.h>
+#include <sys/syscall.h>
 #include <sys/wait.h>
 #include <unistd.h>
+
+enum {
+    LOW_PRIORITY_NICENESS = 5,
+    /* The lowest level of the best-effort class, which cannot starve. See ioprio_set(2). */
+    LOW_IO_PRIORITY = 2 << 13 | 7,
+    IO_PRIORITY_OF_PROCESS = 1
+};
 
 struct start_failure {
     enum err err;
@@ -31,6 +39,13 @@ static void close_if_open(int fd)
     if (fd >= 0) {
         (void)close(fd);
     }
+}
+
+void program_drop_oom_protection(void)
+{
+    const int fd = open("/proc/self/oom_score_adj", O_WRONLY | O_CLOEXEC);
+    (void)!write(fd, "1000", strlen("1000"));
+    close_if_open(fd);
 }
 
 /* Copies all sources first, because a source may itself be a standard stream. */
@@ -69,6 +84,11 @@ static enum err execute(const struct program_options *options, pid_t parent, str
     }
     if (options->parent_death_signal != 0 && getppid() != parent) {
         return ERR_CLOSED;
+    }
+    if (options->has_low_priority) {
+        program_drop_oom_protection();
+        (void)!nice(LOW_PRIORITY_NICENESS);
+        (void)syscall(SYS_ioprio_set, IO_PRIORITY_OF_PROCESS, 0, LOW_IO_PRIORITY);
     }
     if (options->owner_of != NULL) {
         TRY(process_become_owner(options->owner_of, PROCESS_KEEP_NOTHING, note));

@@ -31,6 +31,7 @@ struct program_options {
     int errors;
     int parent_death_signal; /* sent to the program when the calling thread ends */
     bool has_own_session;    /* the program has no terminal, and gets no Ctrl-C */
+    bool has_low_priority;   /* for processors, disks and memory (program_drop_oom_protection) */
     /* Passes on the descriptors that are not close-on-exec, for arguments such as /dev/fd/63. */
     bool inherits_descriptors;
 };
@@ -47,5 +48,8 @@ int program_wait(pid_t pid);
  * is killed and the result is ERR_FULL. Returns ERR_IO with a note unless the exit code is 0. */
 ERR_CHECKED enum err program_run(struct program_options options, const struct bytes *input,
                                  struct buf *output, struct err_note *note);
+/* Makes this process and its future children the kernel's preferred victims when memory runs out,
+ * instead of inheriting the server's protection. */
+void program_drop_oom_protection(void);
 
 #endif

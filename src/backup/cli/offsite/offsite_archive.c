@@ -1,0 +1,370 @@
+/* Stores and fetches the files of a volume, which are one tar archive in the repository.
+ *
+ * Restic cuts a stream into pieces of at least 512 KiB, and stores each distinct piece once. It
+ * always cuts at a run of 64 zeros, which every tar header has, so one inserted file would move all
+ * later cuts. At each boundary that the node marks (volume_live.h), this file therefore inserts
+ * *padding*: 512 KiB without zeros, and then zeros. The padding is a pax comment, which tar ignores
+ * and which compresses to a few bytes. */
+#include "offsite/offsite.h"
+
+#include "archive/tar_reader.h"
+#include "file/file.h"
+#include "fleet_cli/fleet_cli.h"
+#include "loop/loop.h"
+#include "mem/mem.h"
+#include "tunnel_client/tunnel_client.h"
+#include "volume/volume_live.h"
+
+#include <errno.h>
+#include <stdio.h>
+#include <sys/socket.h>
+
+#define PROGRESS_EVERY CLK_S(5)
+
+enum {
+    PADDING_BYTES = 512 * 1024 + 1,
+    CHUNK_BYTES = 512 * 1024 + TAR_BLOCK
+};
+
+/* Copies an archive member by member. */
+struct archive_relay {
+    struct offsite_filter filter;
+    enum err (*pass_member)(struct archive_relay *r);
+    struct offsite_command_context *o;
+    const char *label;
+    int from;
+    int to;
+    struct tar_reader tar;
+    struct err_note note;
+    struct buf headers; /* the blocks before the current member's content */
+    bool is_in_content;
+    bool has_input_ended;
+    clk_ns report_at;
+    uint8_t *chunk;
+    uint64_t bytes;    /* of the whole archive, without padding and remarks */
+    json_t *part;      /* receives the remarks while storing */
+    const char *path;  /* the file or directory to fetch; "" for all */
+    size_t selected;   /* the number of members in `path` */
+    json_t *links;     /* the names in `path` of each file that is stored under a name outside it */
+    bool is_link_pass; /* true while the contents of those files are fetched */
+};
+
+static enum err read_input(void *self, uint8_t *dest, size_t max, size_t *ret_len)
+{
+    struct archive_relay *r = self;
+    const ssize_t got = offsite_read_with_idle_timeout(r->o, r->from, dest, max);
+    if (got < 0) {
+        return err_note_set(&r->note, ERR_IO, "%s", offsite_read_error(r->o));
+    }
+    if (loop_clock() >= r->report_at) {
+        r->report_at = loop_clock() + PROGRESS_EVERY;
+        offsite_print("%s: %s so far", r->label, offsite_format_size(r->o, r->bytes));
+    }
+    r->has_input_ended = got == 0;
+    *ret_len = (size_t)got;
+    return r->is_in_content ? ERR_OK : buf_append(&r->headers, bytes_of(dest, (size_t)got));
+}
+
+static enum err write_output(struct archive_relay *r, struct bytes data)
+{
+    return file_write_fd(r->to, data) == ERR_OK
+               ? ERR_OK
+               : err_note_set(&r->note, ERR_IO, "cannot pass on the archive: %s",
+                              strerrordesc_np(errno));
+}
+
+static enum err read_content(struct archive_relay *r, bool is_written)
+{
+    r->is_in_content = true;
+    for (uint64_t left = r->tar.member.size; left > 0;) {
+        const size_t len = min_u64(left, CHUNK_BYTES);
+        TRY(tar_reader_read(&r->tar, r->chunk, len));
+        memset(r->chunk + len, 0, tar_padding(len));
+        TRY(is_written ? write_output(r, bytes_of(r->chunk, len + tar_padding(len))) : ERR_OK);
+        left -= len;
+    }
+    return ERR_OK;
+}
+
+static enum err copy_member(struct archive_relay *r, bool is_written)
+{
+    r->bytes += r->headers.len + r->tar.member.size + tar_padding(r->tar.member.size);
+    TRY(is_written ? write_output(r, buf_bytes(&r->headers)) : ERR_OK);
+    return read_content(r, is_written);
+}
+
+static enum err write_end_marker(struct archive_relay *r)
+{
+    return write_output(r, bytes_of(memset(r->chunk, 0, 2 * TAR_BLOCK), 2 * TAR_BLOCK));
+}
+
+static enum err pass_members(struct archive_relay *r)
+{
+    for (;;) {
+        buf_clear(&r->headers);
+        r->is_in_content = false;
+        TRY(tar_reader_next(&r->tar));
+        if (r->tar.is_at_end) {
+            break;
+        }
+        TRY(r->pass_member(r));
+    }
+    TRY(tar_reader_read(&r->tar, r->chunk, TAR_BLOCK));
+    r->bytes += 2 * (uint64_t)TAR_BLOCK;
+    return json_object_size(r->links) > 0 && !r->is_link_pass ? ERR_OK : write_end_marker(r);
+}
+
+static bool relay_archive(struct offsite_filter *filter, int from, int to, uint64_t *ret_bytes)
+{
+    struct archive_relay *r = CONTAINER_OF(filter, struct archive_relay, filter);
+    r->from = from;
+    r->to = to;
+    r->bytes = 0;
+    r->chunk = mem_alloc(CHUNK_BYTES);
+    r->report_at = loop_clock() + PROGRESS_EVERY;
+    buf_init(&r->headers, SIZE_MAX);
+    tar_reader_init(
+        &r->tar, (struct tar_reader_options){
+                     .read = read_input, .self = r, .path_bytes_max = PATH_MAX, .note = &r->note});
+    const bool ok = pass_members(r) == ERR_OK;
+    if (!ok) {
+        (void)client_fail(r->o->client, CLIENT_FAILED, "%s: %s", r->label, r->note.text);
+    }
+    *ret_bytes = r->bytes;
+    tar_reader_done(&r->tar);
+    buf_done(&r->headers);
+    mem_free(r->chunk);
+    return ok;
+}
+
+/* Returns a member's name or link target without the leading "./". */
+static const char *relative_path(struct bytes name)
+{
+    return (const char *)name.data + (bytes_has_prefix(name, BYTES_LITERAL("./")) ? 2 : 0);
+}
+
+static enum err write_header(struct archive_relay *r, struct tar_header head)
+{
+    uint8_t block[TAR_BLOCK];
+    tar_header_encode(&head, block);
+    return write_output(r, bytes_of(block, sizeof(block)));
+}
+
+/* Writes a member that has the first `len` bytes of the chunk, and extends the next header. */
+static enum err write_extension(struct archive_relay *r, enum tar_type type, size_t len)
+{
+    memset(r->chunk + len, 0, tar_padding(len));
+    TRY(write_header(r, (struct tar_header){.type = (uint8_t)type,
+                                            .size = len,
+                                            .name = BYTES_LITERAL("extension")}));
+    return write_output(r, bytes_of(r->chunk, len + tar_padding(len)));
+}
+
+/* ---- storing --------------------------------------------------------------------------------- */
+
+static enum err write_padding(struct archive_relay *r)
+{
+    const size_t len = (size_t)snprintf((char *)r->chunk, TAR_BLOCK, "%d comment=", PADDING_BYTES);
+    memset(r->chunk + len, '-', PADDING_BYTES - len);
+    r->chunk[PADDING_BYTES - 1] = '\n';
+    return write_extension(r, TAR_PAX_GLOBAL, PADDING_BYTES);
+}
+
+static enum err store_member(struct archive_relay *r)
+{
+    const struct tar_header *member = &r->tar.member;
+    const char *path = relative_path(member->name);
+    if (member->type == VOLUME_REMARK_BOUNDARY) {
+        return write_padding(r);
+    }
+    if (member->type == VOLUME_REMARK_SQLITE) {
+        (void)json_array_append_new(json_object_get(r->part, "sqlite"), json_string(path));
+        return ERR_OK;
+    }
+    if (member->type == VOLUME_REMARK_UNSAFE || member->type == VOLUME_REMARK_LEFT_OUT) {
+        (void)json_array_append_new(
+            json_object_get(r->part, member->type == VOLUME_REMARK_UNSAFE ? "unsafe" : "left_out"),
+            json_pack("{s:s,s:o?}", "system", (const char *)member->target.data, "path",
+                      json_string(path)));
+        return ERR_OK;
+    }
+    return copy_member(r, true);
+}
+
+static int open_volume_tunnel(struct offsite_command_context *o, uint32_t node, const char *action,
+                              const char *directory, struct tunnel_client **ret_tunnel)
+{
+    return tunnel_client_open(o->client, node, "volume",
+                              bytes_of_str(offsite_sprintf(o, "%s %s", action, directory)),
+                              ret_tunnel);
+}
+
+/* Returns NULL if the node or its spawner is from a version without volume_copy_live. */
+static struct tunnel_client *request_live_copy(struct offsite_command_context *o, uint32_t node,
+                                               const char *directory, const char *request)
+{
+    struct tunnel_client *tunnel = NULL;
+    uint8_t first = 0;
+    if (open_volume_tunnel(o, node, "copy", directory, &tunnel) != CLIENT_OK) {
+        return NULL;
+    }
+    const int fd = tunnel_client_fd(tunnel);
+    if (file_write_fd(fd, bytes_of_str(request)) == ERR_OK && shutdown(fd, SHUT_WR) == 0 &&
+        recv(fd, &first, 1, MSG_PEEK) == 1) {
+        return tunnel;
+    }
+    (void)tunnel_client_finish(tunnel);
+    return NULL;
+}
+
+int offsite_store_files(struct offsite_command_context *o, const char *label, const json_t *volume,
+                        const char *request, json_t *part)
+{
+    const uint32_t node = cli_fleet_uint_field(volume, "node_id");
+    const char *directory = client_text(volume, "directory");
+    struct archive_relay r = {{relay_archive}, store_member, o, label, .part = part};
+    struct tunnel_client *tunnel = request_live_copy(o, node, directory, request);
+    if (tunnel != NULL) {
+        (void)json_object_update_new(part,
+                                     json_pack("{s:[],s:[],s:[]}", "sqlite", "unsafe", "left_out"));
+    } else {
+        offsite_print("%s: copying all files as they are; an upgrade of node %s may fix this",
+                      label, client_text(volume, "node"));
+        CLIENT_TRY(open_volume_tunnel(o, node, "backup", directory, &tunnel));
+    }
+    (void)json_object_set_new(part, "padded", json_true());
+    /* If the archive has ended early, the tunnel has the node's error. */
+    if (offsite_store_stream(o, label, tunnel_client_fd(tunnel), &r.filter, part) != CLIENT_OK &&
+        !r.has_input_ended) {
+        tunnel_client_abort(tunnel);
+        return CLIENT_FAILED;
+    }
+    CLIENT_TRY(tunnel_client_finish(tunnel));
+    return json_object_get(part, "snapshot") != NULL ? CLIENT_OK : CLIENT_FAILED;
+}
+
+/* ---- fetching -------------------------------------------------------------------------------- */
+
+static bool is_selected(const struct archive_relay *r, struct bytes name)
+{
+    const char *path = relative_path(name);
+    const size_t len = strlen(r->path);
+    return len == 0 ||
+           (strncmp(path, r->path, len) == 0 && (path[len] == '\0' || path[len] == '/'));
+}
+
+static enum err write_long_name(struct archive_relay *r, enum tar_type type, const json_t *name)
+{
+    memcpy(r->chunk, json_string_value(name), json_string_length(name) + 1);
+    return write_extension(r, type, json_string_length(name) + 1);
+}
+
+/* Writes the current member under the first of `names`, and the others as hard links to that. */
+static enum err write_under_names(struct archive_relay *r, const json_t *names)
+{
+    struct tar_header head = r->tar.member;
+    r->bytes += r->headers.len + head.size + tar_padding(head.size);
+    for (size_t i = 0; i < json_array_size(names); i++) {
+        TRY(i > 0 ? write_long_name(r, TAR_LONG_TARGET, json_array_get(names, 0)) : ERR_OK);
+        TRY(write_long_name(r, TAR_LONG_NAME, json_array_get(names, i)));
+        TRY(write_header(r, head));
+        TRY(i == 0 ? read_content(r, true) : ERR_OK);
+        head.type = TAR_HARD_LINK;
+        head.size = 0;
+    }
+    return ERR_OK;
+}
+
+static enum err fetch_member(struct archive_relay *r)
+{
+    const struct tar_header *member = &r->tar.member;
+    if (member->type == TAR_PAX_GLOBAL) {
+        return read_content(r, false);
+    }
+    if (r->is_link_pass) {
+        const json_t *names = json_object_get(r->links, (const char *)member->name.data);
+        return names != NULL ? write_under_names(r, names) : copy_member(r, false);
+    }
+    if (!is_selected(r, member->name)) {
+        return copy_member(r, false);
+    }
+    r->selected++;
+    if (member->type != TAR_HARD_LINK || is_selected(r, member->target)) {
+        return copy_member(r, true);
+    }
+    const char *target = (const char *)member->target.data;
+    if (json_object_get(r->links, target) == NULL) {
+        (void)json_object_set_new_nocheck(r->links, target, json_array());
+    }
+    (void)json_array_append_new(json_object_get(r->links, target),
+                                json_string_nocheck((const char *)member->name.data));
+    return copy_member(r, false);
+}
+
+int offsite_fetch_path(struct offsite_command_context *o, const char *label, const json_t *part,
+                       const char *path, int to)
+{
+    char *normalized = offsite_alloc(o, strlen(path) + 1);
+    path += strspn(path, "/");
+    memcpy(normalized, path, strlen(path) + 1);
+    struct archive_relay r = {{relay_archive},
+                              fetch_member,
+                              o,
+                              label,
+                              .path = normalized,
+                              .links = offsite_keep_json_until_exit(o, json_object())};
+    if (tar_confine_path(normalized, SIZE_MAX)) {
+        CLIENT_TRY(offsite_fetch_stream(o, label, part, &r.filter, to));
+    }
+    if (r.selected == 0) {
+        return client_fail(o->client, CLIENT_FAILED, "%s: the backup has no file %s", label, path);
+    }
+    r.is_link_pass = true;
+    return json_object_size(r.links) > 0 ? offsite_fetch_stream(o, label, part, &r.filter, to)
+                                         : CLIENT_OK;
+}
+
+int offsite_fetch_part(struct offsite_command_context *o, const char *label, const json_t *part,
+                       int to)
+{
+    return json_is_true(json_object_get(part, "padded"))
+               ? offsite_fetch_path(o, label, part, "", to)
+               : offsite_fetch_stream(o, label, part, NULL, to);
+}
+
+const json_t *offsite_files_of(const json_t *part)
+{
+    return cli_fleet_field_is_truthy(part, "service") ? json_object_get(part, "files") : part;
+}
+
+const json_t *offsite_sqlite_files_of(const json_t *part)
+{
+    return json_object_get(offsite_files_of(part), "sqlite");
+}
+
+const json_t *offsite_files_before_load(const json_t *part)
+{
+    const json_t *files = offsite_files_of(part);
+    return files == part || json_is_true(json_object_get(files, "before_load")) ? files : NULL;
+}
+
+int offsite_add_files_after_load(struct offsite_command_context *o, const char *label,
+                                 const json_t *part, uint32_t node, const char *directory)
+{
+    const json_t *files = offsite_files_of(part);
+    struct tunnel_client *tunnel = NULL;
+    if (files == offsite_files_before_load(part) || offsite_is_empty_archive(files)) {
+        return CLIENT_OK;
+    }
+    /* If the dump's database is unknown, any file that the loader has written may belong to it. */
+    const bool replaces = json_array_size(json_object_get(files, "left_out")) > 0;
+    if (open_volume_tunnel(o, node, replaces ? "merge" : "fill", directory, &tunnel) != CLIENT_OK) {
+        return client_fail(o->client, CLIENT_FAILED,
+                           "%s: cannot add the files beside the dump; if the node runs an older "
+                           "version, upgrade it or choose another node",
+                           label);
+    }
+    const int code = offsite_fetch_part(o, label, files, tunnel_client_fd(tunnel));
+    const int merged = tunnel_client_finish(tunnel);
+    return code != CLIENT_OK ? code : merged;
+}

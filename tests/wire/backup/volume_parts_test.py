@@ -1,0 +1,207 @@
+#!/usr/bin/env python3
+"""How a backup stores volumes: dumps with other files, SQLite under writes, failing dumps, and the retention.
+
+The cases that only need to see what is stored and deleted use a stand-in for restic, which starts much faster.
+Usage: volume_parts_test.py PROGRAM. Needs root.
+"""
+
+import contextlib
+import datetime
+import json
+import os
+import pathlib
+import shutil
+import sys
+from collections.abc import Iterator, Mapping
+from typing import Any
+
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / "lib"))
+from machines import Machines, run_cases  # noqa: E402
+from offsite_rig import KEY, Site, deploy, expect, missing_requirement  # noqa: E402
+from rig import check, skip_all, wait_until  # noqa: E402
+
+# Every transaction keeps the sum of the accounts at 0.
+BANK = """import os, random, sqlite3
+os.chdir(os.environ["VOLUME_BANK"])
+databases = [sqlite3.connect(mode, timeout=60) for mode in ("wal", "delete")]
+for db, mode in zip(databases, ("wal", "delete")):
+    db.executescript(f"pragma journal_mode = {mode}; pragma synchronous = off; create table if not exists accounts(id integer primary key, balance, notes)")
+    with db:
+        db.executemany("insert or ignore into accounts values (?, 0, randomblob(1000))", [(i,) for i in range(5000)])
+open("filled", "w").close()
+while not os.path.exists("/var/lib/calm"):
+    for db in databases:
+        with db:
+            db.executemany("update accounts set balance = balance + ? where id = ?", [(n, random.randrange(5000)) for n in (7, -7)])
+os.execlp("sleep", "sleep", "9999")
+"""
+RESTIC = """#!/usr/bin/python3 -S
+import json, os, pathlib, sys
+home, args = pathlib.Path("/var/lib/home/fake"), sys.argv[1:]
+snapshots = json.loads((home / "snapshots").read_text())
+tags = args[args.index("--tag") + 1].split(",") if "--tag" in args else []
+(home / "priority").write_text(f"{os.nice(0)} {open('/proc/self/oom_score_adj').read()}")
+if args[0] == "backup":
+    name = os.urandom(4).hex()
+    (home / name).write_bytes(sys.stdin.buffer.read() if "--stdin" in args else pathlib.Path("index.json").read_bytes())
+    snapshots.append({"id": name, "short_id": name, "tags": tags, "time": (home / "time").read_text()})
+    print(json.dumps({"snapshot_id": name}))
+elif args[0] == "snapshots":
+    print(json.dumps([one for one in snapshots if tags[0] in one["tags"]]))
+elif args[0] == "dump":
+    sys.stdout.buffer.write((home / args[-2]).read_bytes())
+elif args[0] == "forget":
+    snapshots = [one for one in snapshots if one["id"] not in args]
+(home / "snapshots").write_text(json.dumps(snapshots))
+"""
+
+
+@contextlib.contextmanager
+def machine() -> Iterator[Site]:
+    with Machines(1, kind=Site) as machines:
+        site: Site = machines.all[0]
+        wait_until("the node leads", lambda: site.api("/v1/flotilla/status").get("known_leader"), 60, 0.1)
+        yield site
+
+
+def serve(site: Site, name: str, backup: Mapping[str, object], run: str = "exec sleep 9999") -> None:
+    deploy(site, name=name, listen="none", volumes=[name], run=run, **({"backup": backup} if backup else {}))
+
+
+def in_volume(site: Site, name: str, command: str) -> str:
+    """Runs the command as root in the volume's directory."""
+    directory, = (one["directory"] for one in site.api("/v1/fleet/volumes")["volumes"] if one["name"] == name)
+    return str(site.sh(f"set -e; cd /var/lib/flotilla-services/volumes/*/{directory}/data; {command}"))
+
+
+def fill(site: Site, name: str, command: str) -> None:
+    in_volume(site, name, f"{command}; chown -hR --reference=. .")
+
+
+def query(site: Site, name: str, database: str, statement: str) -> str:
+    return in_volume(site, name, f"sqlite3 -cmd '.timeout 60000' {database} '{statement}'").strip()
+
+
+class FakeRepository:
+    def __init__(self, site: Site) -> None:
+        self.site, self.home = site, site.lib / "home/fake"
+        self.home.mkdir()
+        (self.home / "snapshots").write_text("[]")
+        (self.home / "restic").write_text(RESTIC)
+        (self.home / "restic").chmod(0o755)
+        (site.lib / "home/backup.key").write_text(json.dumps({"repository": "/unused", "password": "x", "schedule": "0 3 * * *", "keep": 2}))
+
+    def back_up(self, day: int = 1, flags: str = "", expected: int = 0) -> str:
+        (self.home / "time").write_text(f"{datetime.date.today() + datetime.timedelta(day)}T12:00:00Z")
+        return str(self.site.sh(f'PATH="$PWD/fake:$PATH" flotilla offsite backup {KEY} {flags}', expected))
+
+    def snapshots(self) -> list[dict[str, Any]]:
+        return list(json.loads((self.home / "snapshots").read_text()))
+
+    def backups(self) -> list[str]:
+        return [one["id"] for one in self.snapshots() if "flotilla" in one["tags"]]
+
+    def newest_part(self, volume: str) -> dict[str, Any]:
+        return dict(json.loads((self.home / self.backups()[-1]).read_text())["volumes"][volume])
+
+
+def a_restore_brings_back_dumps_files_and_busy_sqlite_databases() -> None:
+    listing = "find media -printf '%p %y %m %n %l %Ts\\n' | sort"
+    with machine() as site:
+        serve(site, "shop", {"dump": 'sqlite3 "$VOLUME_SHOP/db" .dump | gzip', "restore": 'gunzip | sqlite3 -bail "$VOLUME_SHOP/db"'},
+              'test -e "$VOLUME_SHOP/key" || echo generated >"$VOLUME_SHOP/key"; exec sleep 9999')
+        wait_until("the service has started", lambda: "key" in in_volume(site, "shop", "ls"))
+        fill(site, "shop", "sqlite3 db 'create table orders(n); insert into orders values (42)'; echo original >key; mkdir -p media/empty; "
+                           f"head -c 5000000 /dev/urandom >media/large; echo a >media/{'n' * 150}; ln media/n* media/hard; ln -s large media/soft; "
+                           "chmod 640 media/large; touch -d 2020-01-01 media/large media")
+        serve(site, "odd", {"dump": 'echo loaded', "restore": 'test -z "$(ls "$VOLUME_ODD")" && cat >"$VOLUME_ODD/rows"'})
+        fill(site, "odd", "echo torn >rows; echo kept >upload")
+        serve(site, "bank", {}, f"exec /usr/bin/python3 -c '{BANK}'")
+        wait_until("the accounts exist", lambda: "filled" in in_volume(site, "bank", "ls"), 60, 0.1)
+        before = in_volume(site, "shop", f"{listing}; md5sum media/large key")
+
+        output = site.flotilla(f"offsite init {KEY} /var/lib/repository && flotilla offsite backup {KEY}")
+        expect(output, "the dump replaces the SQLite database at db")
+        check("not safe" not in output, output)
+        check(in_volume(site, "bank", "find . -printf '%U\\n' -ignore_readdir_race | sort -u | wc -l") == "1\n", "a journal has another owner")
+        site.sh("touch /var/lib/calm")
+        fill(site, "shop", "rm -r media db key")
+        site.flotilla(f"offsite restore-volume {KEY} shop odd bank")
+
+        check(query(site, "shop", "db", "select n from orders") == "42", "the dump was not loaded")
+        after = in_volume(site, "shop", f"{listing}; md5sum media/large key")
+        check(after == before, f"{before}\nbecame\n{after}")
+        check(in_volume(site, "odd", "cat rows upload") == "loaded\nkept\n", "a file has replaced the loaded data, or is missing")
+        for database in "wal", "delete":
+            found = query(site, "bank", database, "pragma integrity_check; select count(*), sum(balance), max(balance) > 0 from accounts")
+            check(found == "ok\n5000|0|1", f"{database}: {found}")
+
+
+def only_what_a_dump_evidently_replaces_is_left_out() -> None:
+    dump = {"dump": "echo rows", "restore": "cat"}
+    postgres = "mkdir -p global base/1 uploads; touch PG_VERSION base/1/PG_VERSION; echo LIVE >base/1/table; echo UPLOAD >uploads/a"
+    with machine() as site:
+        repository = FakeRepository(site)
+        services: dict[str, tuple[Mapping[str, object], str]] = {
+            "dumped": (dump, postgres), "bare": ({}, postgres), "skipped": ({"skip": True}, postgres), "plain": ({}, "echo UPLOAD >a"),
+            "covered": ({**dump, "covers": "data"}, "mkdir data; echo LIVE >data/table; echo UPLOAD >data2"),
+            "two": ({**dump, "dump": "echo sqlite3"}, "sqlite3 a 'create table LIVE(n)'; sqlite3 b 'create table UPLOAD(n)'")}
+        for name, (backup, files) in services.items():
+            serve(site, name, backup)
+            fill(site, name, files)
+        expect(repository.back_up(), "volume skipped: left out", "volume bare: the PostgreSQL database at . needs backup.dump")
+        for name, has_live_files in ("dumped", False), ("covered", False), ("bare", True), ("two", True), ("plain", False):
+            part = repository.newest_part(name)
+            archive = (repository.home / part.get("files", part)["snapshot"]).read_bytes()
+            check(b"UPLOAD" in archive and (b"LIVE" in archive) == has_live_files and part["consistent"] == (name != "bare"), f"{name}: {part}")
+        niceness, oom_score = map(int, (repository.home / "priority").read_text().split())
+        check(niceness > os.nice(0) and oom_score == 1000, f"restic ran with the niceness {niceness} and the OOM score {oom_score}")
+
+
+def a_dump_fails_if_any_stage_fails_or_it_has_no_data() -> None:
+    commands = {"piped": "(echo half; false) | gzip", "simple": "cd / && cat /etc/passwd 'no|file' 2>&1 | gzip || exit 1",
+                **{name: f"true | {name}" for name in ("gzip", "zstd", "xz", "bzip2", "lz4") if shutil.which(name)}}
+    with machine() as site:
+        repository = FakeRepository(site)
+        for name, command in {**commands, "good": "false || echo 'a|b' | cat | gzip"}.items():
+            # The service "simple" has no shell with the option pipefail.
+            deploy(site, name=name, listen="none", volumes=[name], run="exec /bin/sleep 9999", backup={"dump": command, "restore": "cat"},
+                   env={"PATH": "/var/lib/tools"} if name in ("simple", "good") else {})
+        site.sh("mkdir -m 755 /var/lib/tools && ln -s /bin/cat /bin/gzip /var/lib/tools")
+        output = repository.back_up(expected=1)
+        expect(output, "volume good: stored", *(f"backup.dump of {name} has failed" for name in commands))
+
+
+def the_retention_counts_days_and_keeps_the_backups_that_matter() -> None:
+    with machine() as site:
+        repository = FakeRepository(site)
+        serve(site, "db", {"dump": 'cat "$VOLUME_DB/rows"', "restore": "cat", "covers": "."})
+
+        def take(day: int, flags: str = "", expected: int = 0) -> str:
+            repository.back_up(day, flags, expected)
+            return repository.backups()[-1]
+
+        fill(site, "db", "seq 1000 >rows")
+        verified = take(1)
+        mark = {"id": "mark", "tags": ["flotilla-verified", "volume:db", f"backup:{verified}"]}
+        (repository.home / "snapshots").write_text(json.dumps([*repository.snapshots(), mark]))
+        taken = [take(day) for day in (2, 3, 4, 4, 4)]
+        complete = [verified, taken[1], *taken[-2:]]
+        check(repository.backups() == complete, f"of {taken}, these stay: {repository.backups()}")
+
+        fill(site, "db", "rm rows")
+        failed = [take(day, expected=1) for day in (5, 6, 6, 7, 7)]
+        check(repository.backups() == [*complete, failed[2], failed[4]], f"of {failed}, these stay: {repository.backups()}")
+
+        fill(site, "db", "echo 1 >rows")
+        expect(repository.back_up(8, "--keep 1"), "the dump has shrunk")
+        newest = take(8, "--keep 1")
+        check(repository.backups() == [verified, failed[4], newest], f"these stay: {repository.backups()}")
+        check(sum("flotilla-part" in one["tags"] for one in repository.snapshots()) == 3, repository.snapshots())
+
+
+if __name__ == "__main__":
+    missing = missing_requirement() or (None if shutil.which("sqlite3") else "needs sqlite3")
+    sys.exit(skip_all(missing) if missing else run_cases([
+        a_restore_brings_back_dumps_files_and_busy_sqlite_databases, only_what_a_dump_evidently_replaces_is_left_out,
+        a_dump_fails_if_any_stage_fails_or_it_has_no_data, the_retention_counts_days_and_keeps_the_backups_that_matter]))
