@@ -35,6 +35,7 @@ modules = [
   'control/backends',
   'control/deployer',
   'control/direct_callers',
+  'control/kept_volumes',
   'control/load_report',
   'control/release_analysis',
   'control/secret_manager',

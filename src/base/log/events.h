@@ -475,6 +475,9 @@
       "The directory of an anonymous volume is missing, so the instance starts with a new one.")   \
     X(LOG_VOLUME_COPY, "volume_copy", INFO,                                                        \
       "A backup or a restore of a volume began on this node. A move consists of both.")            \
+    X(LOG_KEPT_VOLUME_DELETED, "kept_volume_deleted", INFO,                                        \
+      "The data that a volume had before a restore or its removal is deleted, because it has "     \
+      "expired, the disk is low on space, or its node was removed.")                               \
     X(LOG_VOLUME_FAILED, "volume_failed", WARN,                                                    \
       "This node cannot create or delete the directory of a volume, and keeps trying.")            \
     X(LOG_SIGNAL_UNREADABLE, "signal_unreadable", WARN,                                            \

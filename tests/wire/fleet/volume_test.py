@@ -126,6 +126,8 @@ def data_outlasts_releases_and_the_service_until_it_is_removed():
         directory = contents(fleet).parent
         fleet.remove("db")
         flotilla(node, "volume", "rm", "data")
+        check(directory.name in flotilla(node, "volume", "ls") and directory.exists(), "the data is not kept")
+        flotilla(node, "volume", "rm", "data", "--purge")
         wait_until("the directory is deleted", lambda: not directory.exists())
         check(volumes(fleet) == {}, "the volume is still listed")
 
@@ -291,7 +293,7 @@ def a_restore_is_atomic_and_distrusts_the_archive():
         flotilla(node, "volume", "restore", "data", good)
         after = contents(fleet)
         wait_until("the service runs on the restored data", lambda: starts(fleet) == ["1", "1"])
-        wait_until("the old directory is deleted", lambda: not before.parent.exists())
+        check([kept["directory"] for kept in fleet.order("GET", "volumes")["kept_volumes"]] == [before.parent.name], "the old directory is not kept")
         status = (after / deep).stat()
         check((after / "twin").read_bytes() == blob and os.readlink(after / "link") == "/etc/passwd", "the contents differ")
         check((status.st_mode & 0o7777, status.st_mtime, status.st_nlink) == (0o640, 1_700_000_000, 2), status)

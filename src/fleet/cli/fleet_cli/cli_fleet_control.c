@@ -445,6 +445,7 @@ static int remove_environment(const struct cli_work *work)
     int code = remove_environment_services(work, services);
     if (code == CLIENT_OK && fleet_options(work)->volumes) {
         code = cli_volume_remove_all(work, "volumes");
+        code = code == CLIENT_OK ? cli_volume_remove_all(work, CLI_KEPT_VOLUMES) : code;
         code = code == CLIENT_OK ? cli_secret_remove_all(work) : code;
     }
     json_decref(answer);

@@ -22,6 +22,18 @@ const json_t *cli_volume_find(const json_t *answer, const char *name)
     return NULL;
 }
 
+const json_t *cli_volume_find_kept(const json_t *answer, const char *name)
+{
+    const json_t *newest = NULL;
+    JSON_IN_FOREACH (kept, json_object_get(answer, CLI_KEPT_VOLUMES)) {
+        if (cli_fleet_field_is(kept, "name", name) &&
+            client_number(kept, "group") >= client_number(newest, "group")) {
+            newest = kept;
+        }
+    }
+    return newest;
+}
+
 int cli_volume_find_or_fail(const struct cli_work *work, const json_t *answer, const char *name,
                             const json_t **ret_volume)
 {
@@ -55,6 +67,7 @@ int cli_volume_resolve_arguments(const struct cli_work *work, size_t count)
     for (size_t i = 0; i < count && project != NULL && code == CLIENT_OK; i++) {
         const char *name = qualify_name(work, bytes_of_str(project), work->words.at[i]);
         const json_t *volume = cli_volume_find(answer, name);
+        volume = volume != NULL ? volume : cli_volume_find_kept(answer, name);
         if (volume == NULL &&
             cli_fleet_field_is(cli_volume_find(answer, work->words.at[i]), "project", project)) {
             continue;
@@ -139,6 +152,11 @@ static int list_volumes(const struct cli_work *work)
         {"PATH", "path", cli_field_cell},
         {"EXPIRES", "expires", cli_field_cell},
     };
+    static const struct cli_column KEPT[] = {
+        {"KEPT DATA OF", "name", cli_field_cell},   {"NODE", "node", cli_field_cell},
+        {"REPLACED", "made", cli_field_cell},       {"EXPIRES", "expires", cli_field_cell},
+        {"DIRECTORY", "directory", cli_field_cell},
+    };
     const char *target = work->options.stale ? CLI_VOLUMES "?stale" : CLI_VOLUMES;
     json_t *answer = NULL;
     CLIENT_TRY(cli_fleet_select_project(work));
@@ -151,13 +169,19 @@ static int list_volumes(const struct cli_work *work)
         (void)putchar('\n');
         code = cli_print_columns(work, ANONYMOUS, COUNT_OF(ANONYMOUS), anonymous);
     }
+    json_t *kept = select_volumes(work, answer, CLI_KEPT_VOLUMES);
+    if (code == CLIENT_OK && !work->options.json && json_array_size(kept) > 0) {
+        (void)putchar('\n');
+        code = cli_print_columns(work, KEPT, COUNT_OF(KEPT), kept);
+    }
+    json_decref(kept);
     json_decref(named);
     json_decref(anonymous);
     json_decref(answer);
     return code;
 }
 
-static int delete_volume(const struct cli_work *work, const json_t *volume)
+static int delete_volume(const struct cli_work *work, const json_t *volume, const char *query)
 {
     char target[CLIENT_TARGET_MAX];
     const char *name = client_text(volume, "name");
@@ -166,12 +190,17 @@ static int delete_volume(const struct cli_work *work, const json_t *volume)
     char prefix[CLI_FLEET_PATH_MAX];
     (void)snprintf(prefix, sizeof(prefix), CLI_VOLUMES "/%s%s", service,
                    service[0] != '\0' ? "/" : "");
-    CLIENT_TRY(cli_target(work, prefix, name, "", target));
+    CLIENT_TRY(cli_target(work, prefix, name, query, target));
     CLIENT_TRY(
         client_do(&work->client, HTTP1_METHOD_DELETE, bytes_of_str(target), bytes_of(NULL, 0)));
     if (cli_fleet_field_is(volume, "state", "node_removed")) {
         cli_report_removal(work, "Removed volume %s; its directory %s stays on the removed node",
                            name, client_text(volume, "directory"));
+    } else if (strcmp(query, "?keep") == 0) {
+        cli_report_removal(work,
+                           "Removed volume %s. %s keeps its data for 7 days, space permitting: "
+                           "flotilla backups undo %s brings it back, and --purge deletes it now",
+                           name, node, name);
     } else {
         cli_report_removal(work, "Removed volume %s; %s deletes its data", name, node);
     }
@@ -181,15 +210,25 @@ static int delete_volume(const struct cli_work *work, const json_t *volume)
 static int remove_volume(const struct cli_work *work)
 {
     json_t *answer = NULL;
-    const json_t *volume = NULL;
+    const bool purges = fleet_options(work)->purge;
     CLIENT_TRY(cli_volume_resolve_arguments(work, 1));
     CLIENT_TRY(cli_fleet_get(&work->client, CLI_VOLUMES, &answer));
-    int code = cli_volume_find_or_fail(work, answer, work->words.at[0], &volume);
+    const char *name = work->words.at[0];
+    const json_t *volume =
+        purges && cli_volume_find(answer, name) == NULL ? cli_volume_find_kept(answer, name) : NULL;
+    int code = volume != NULL ? CLIENT_OK : cli_volume_find_or_fail(work, answer, name, &volume);
     if (code == CLIENT_OK) {
-        code = cli_confirm(work, "Delete volume %s and all its data on %s?", work->words.at[0],
+        code = cli_confirm(work, "Delete volume %s and all its data on %s?", name,
                            client_text(volume, "node"));
     }
-    code = code == CLIENT_OK ? delete_volume(work, volume) : code;
+    const bool keeps = !purges && json_object_get(answer, CLI_KEPT_VOLUMES) != NULL &&
+                       json_object_get(volume, "path") == NULL &&
+                       client_text(volume, "directory")[0] != '\0';
+    code = code == CLIENT_OK ? delete_volume(work, volume,
+                                             keeps    ? "?keep"
+                                             : purges ? "?purge"
+                                                      : "")
+                             : code;
     json_decref(answer);
     return code;
 }
@@ -211,7 +250,11 @@ int cli_volume_remove_all(const struct cli_work *work, const char *key)
     int code = cli_fleet_get(&work->client, CLI_VOLUMES, &answer);
     json_t *volumes = select_volumes(work, answer, key);
     JSON_IN_FOREACH (volume, volumes) {
-        code = code == CLIENT_OK ? delete_volume(work, volume) : code;
+        /* One request deletes all kept data of a name. */
+        const bool is_repeated =
+            strcmp(key, CLI_KEPT_VOLUMES) == 0 &&
+            volume != cli_volume_find_kept(answer, client_text(volume, "name"));
+        code = code == CLIENT_OK && !is_repeated ? delete_volume(work, volume, "?purge") : code;
     }
     json_decref(volumes);
     json_decref(answer);
@@ -237,7 +280,9 @@ static const struct flag FLAGS_RESTORE[] = {
 static const struct flag FLAGS_MOVE[] = {
     {"no-copy", FLAG_SWITCH, NULL, "Use the directory that NODE already has, as after its machine has joined again", AT(no_copy)},
     CLI_FLAG_YES, CLI_FLAGS_VOLUME};
-static const struct flag FLAGS_REMOVE[] = {CLI_FLAG_YES, CLI_FLAGS_VOLUME};
+static const struct flag FLAGS_REMOVE[] = {
+    {"purge", FLAG_SWITCH, NULL, "Delete the data at once, together with the kept data of earlier restores", AT(purge)},
+    CLI_FLAG_YES, CLI_FLAGS_VOLUME};
 
 static const struct cli_command COMMANDS[] = {
     {"volume ls", "", "List volumes with their nodes and services", "",
@@ -263,8 +308,10 @@ static const struct cli_command COMMANDS[] = {
      "  flotilla volume move pgdata n2\n",
      FLAGS_OF(FLAGS_MOVE), CLI_PRIVILEGED_ACTION(cli_volume_move, 2, CLI_VOLUMES_MOVED_MAX + 1)},
     {"volume rm", "VOLUME", "Delete a volume and all its data",
-     "Fails unless the volume's services are stopped or removed. Asks for confirmation on a terminal.\n",
-     "  flotilla volume rm pgdata\n",
+     "Fails unless the volume's services are stopped or removed. Asks for confirmation on a terminal.\n"
+     "The node keeps the data of a named volume for 7 days, space permitting; see flotilla backups undo.\n",
+     "  flotilla volume rm pgdata\n"
+     "  flotilla volume rm scratch --purge\n",
      FLAGS_OF(FLAGS_REMOVE), CLI_PRIVILEGED_ACTION(remove_volume, 1, 1)},
 };
 

@@ -7,6 +7,7 @@
 
 #define CLI_VOLUMES           "/v1/fleet/volumes"
 #define CLI_ANONYMOUS_VOLUMES "anonymous_volumes" /* a field of that response */
+#define CLI_KEPT_VOLUMES      "kept_volumes"      /* another field; missing below feature level 5 */
 
 enum {
     CLI_VOLUMES_MOVED_MAX = MANIFEST_VOLUMES_MAX
@@ -16,6 +17,8 @@ extern const struct cli_topic CLI_TOPIC_VOLUMES;
 
 /* Returns the volume in a response of CLI_VOLUMES, or NULL. The result is borrowed. */
 const json_t *cli_volume_find(const json_t *answer, const char *name);
+/* Returns the newest kept data of the volume in that response, or NULL. */
+const json_t *cli_volume_find_kept(const json_t *answer, const char *name);
 /* Like cli_volume_find, but prints an error if there is no such volume. */
 int cli_volume_find_or_fail(const struct cli_work *work, const json_t *answer, const char *name,
                             const json_t **ret_volume);

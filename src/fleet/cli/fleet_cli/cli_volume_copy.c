@@ -114,6 +114,13 @@ static int send_service_action(const struct volume_copy *c, const char *name, co
 static int stop_services(struct volume_copy *c)
 {
     catch_interrupts();
+    for (size_t i = 0; i < c->count && !fleet_options(c->work)->stop; i++) {
+        JSON_IN_FOREACH (service, json_object_get(volume_named_by_argument(c, i), "services")) {
+            if (json_is_true(json_object_get(service, "paused"))) { /* by a run that was killed */
+                (void)json_object_set(c->stopped, client_text(service, "name"), json_true());
+            }
+        }
+    }
     for (const char *name = NULL; (name = find_service_with_flag(c, "enabled")) != NULL;) {
         if (cli_fleet_field_is(volume_named_by_argument(c, 0), "state", "node_unreachable") &&
             find_service_with_flag(c, "running") != NULL) {
@@ -121,7 +128,7 @@ static int stop_services(struct volume_copy *c)
         }
         cli_report_removal(c->work, "Stopping %s", name);
         (void)json_object_set(c->stopped, name, json_true());
-        CLIENT_TRY(send_service_action(c, name, "stop"));
+        CLIENT_TRY(send_service_action(c, name, "stop?paused"));
         CLIENT_TRY(refresh_volume_list(c));
     }
     for (const char *name = NULL; (name = find_service_with_flag(c, "running")) != NULL;) {
@@ -254,12 +261,14 @@ static int run_copy_and_switch_volumes(const struct cli_work *work, size_t count
     if (code == CLIENT_OK) {
         code = body(&c);
     }
+    const bool keeps = strcmp(work->call->command->name, "volume restore") == 0 &&
+                       json_object_get(c.answer, CLI_KEPT_VOLUMES) != NULL;
     for (size_t i = 0; i < count; i++) {
         if (c.targets[i][0] == '\0') {
             continue;
         }
         if (code == CLIENT_OK) {
-            code = post_volume_action(&c, i, "commit");
+            code = post_volume_action(&c, i, keeps ? "switch" : "commit");
         }
         if (code == CLIENT_OK) {
             cli_report_removal(work, "Volume %s is now in %s", work->words.at[i], c.targets[i]);

@@ -41,6 +41,7 @@ struct fleet_cli_options {
     bool undo;
     bool stop;
     bool no_copy;
+    bool purge;
     const char *node;
 };
 

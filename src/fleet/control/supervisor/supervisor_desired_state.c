@@ -277,7 +277,7 @@ void supervisor_on_fleet_change(struct controller *controller, const struct appl
         supervisor_reread_volumes(s);
     } else if (!fleet_key_decode(change->key, &row)) {
         return;
-    } else if (row.kind == FLEET_VOLUME || row.kind == FLEET_DISCARD) {
+    } else if (row.kind == FLEET_VOLUME || row.kind == FLEET_DISCARD || row.kind == FLEET_KEPT) {
         supervisor_reread_volumes(s);
     } else if (row.kind == FLEET_SERVICE || row.kind == FLEET_NODE ||
                (row.kind == FLEET_DEPLOYMENT && s->containers >= PLACE_CONTAINERS_NO_RUNTIME)) {

@@ -2,6 +2,7 @@
 #include "supervisor/supervisor_volume.h"
 
 #include "fleet/fleet_volume.h"
+#include "kept_volumes/kept_volumes.h"
 #include "log/log.h"
 #include "manifest/manifest_project.h"
 #include "mem/mem.h"
@@ -53,6 +54,7 @@ struct supervisor_volumes {
     struct supervisor *supervisor;
     struct volume_create_delete_task creation;
     struct volume_create_delete_task deletion;
+    struct kept_volumes kept;
     struct list jobs;
     struct tunnel_handler handler;
 };
@@ -274,8 +276,20 @@ static void on_directory_task_due(struct loop_timer *timer)
     }
 }
 
+static void describe_volumes_disk(struct kept_volumes *kept, struct kept_volumes_disk *ret_disk)
+{
+    const struct supervisor_volumes *volumes = CONTAINER_OF(kept, struct supervisor_volumes, kept);
+    bool in_data = false;
+    const enum err err = supervisor_choose_volume_location(volumes->supervisor, &in_data, NULL);
+    *ret_disk = (struct kept_volumes_disk){
+        .data_dir = err == ERR_OK && in_data ? node_config_of(volumes->supervisor)->data_dir : NULL,
+        .is_filling = !list_empty(&volumes->jobs),
+        .deletions_fail = volumes->deletion.failures > 0};
+}
+
 void supervisor_reread_volumes(struct supervisor *s)
 {
+    kept_volumes_check(&s->volumes->kept);
     schedule_create_or_delete_task(&s->volumes->creation, 0);
     schedule_create_or_delete_task(&s->volumes->deletion, 0);
 }
@@ -351,6 +365,7 @@ static enum err open_volume_tunnel(struct tunnel_handler *handler,
     if (job != NULL) {
         log_event(LOG_VOLUME_COPY, "action=%.*s directory=%.*s who=%.*s", BYTES_PRINT(word),
                   BYTES_PRINT(wanted.directory), BYTES_PRINT(request->principal));
+        kept_volumes_check(&s->volumes->kept);
         job->tunnel = request->tunnel;
         tunnel_defer_result(job->tunnel, on_tunnel_closed, job);
     }
@@ -365,6 +380,9 @@ void supervisor_volumes_open(struct supervisor *s)
         (struct supervisor_volumes){.supervisor = s,
                                     .creation = {.supervisor = s, .verb = FLEET_VOLUME_CREATED},
                                     .deletion = {.supervisor = s, .verb = FLEET_VOLUME_DELETED},
+                                    .kept = {.controller = &s->controller,
+                                             .principal = SUPERVISOR_PRINCIPAL,
+                                             .describe_disk = describe_volumes_disk},
                                     .handler = {.kind = "volume", .open = open_volume_tunnel}};
     list_init(&s->volumes->jobs);
     tunnel_handler_add(s->deps.tunnels, &s->volumes->handler);
@@ -374,6 +392,7 @@ void supervisor_volumes_close(struct supervisor *s)
 {
     struct volume_create_delete_task *tasks[] = {&s->volumes->creation, &s->volumes->deletion};
     tunnel_handler_remove(s->deps.tunnels, &s->volumes->handler);
+    kept_volumes_close(&s->volumes->kept);
     while (!list_empty(&s->volumes->jobs)) {
         stop_volume_job(
             CONTAINER_OF(list_pop_front(&s->volumes->jobs), struct spawner_volume_request, link));
@@ -427,6 +446,27 @@ static struct bytes volume_variable_name(struct bytes name, char dest[MANIFEST_N
     return bytes_of_str(dest);
 }
 
+/* Returns the volume after which the variable of `name` is named. That is `name`, unless a staged
+ * volume stands in for another one. */
+static struct bytes volume_of_variable(const struct manifest *m, struct bytes name)
+{
+    for (uint32_t i = 0; i < m->env.count && manifest_is_volume_staged(m, name); i++) {
+        if (!bytes_eq_str(m->env.at[i].name, FLEET_STANDS_FOR)) {
+            continue;
+        }
+        for (struct bytes rest = m->env.at[i].text; rest.len > 0;) {
+            const struct bytes pair = bytes_of(rest.data, bytes_find(rest, ' '));
+            const size_t at = bytes_find(pair, '=');
+            if (at < pair.len && bytes_eq(bytes_of(pair.data, at), name) &&
+                manifest_validate_name(bytes_from(pair, at + 1)) == NULL) {
+                return bytes_from(pair, at + 1);
+            }
+            rest = bytes_from(rest, min_u64(pair.len + 1, rest.len));
+        }
+    }
+    return name;
+}
+
 static enum err add_volumes_to_spec(const struct supervised_instance *it,
                                     struct volume_spec_buffers *texts, struct shim_spec *spec,
                                     struct err_note *note)
@@ -445,16 +485,16 @@ static enum err add_volumes_to_spec(const struct supervised_instance *it,
         if (err != ERR_OK) {
             return err_note_wrap(note, err, "waiting for volume %.*s", BYTES_PRINT(volume.name));
         }
-        texts->volumes[i] =
-            (struct shim_volume){.name = volume.name,
-                                 .directory = bytes_of_str(texts->directories[i]),
-                                 .target = volume.path,
-                                 .variable = volume_variable_name(
-                                     manifest_short_volume(m, volume.name), texts->variables[i]),
-                                 .subpath = volume.subpath,
-                                 .is_read_only = volume.is_read_only,
-                                 .skips_copy = volume.skips_copy,
-                                 .is_repeated = manifest_is_volume_repeated(m, i)};
+        texts->volumes[i] = (struct shim_volume){
+            .name = volume.name,
+            .directory = bytes_of_str(texts->directories[i]),
+            .target = volume.path,
+            .variable = volume_variable_name(
+                manifest_short_volume(m, volume_of_variable(m, volume.name)), texts->variables[i]),
+            .subpath = volume.subpath,
+            .is_read_only = volume.is_read_only,
+            .skips_copy = volume.skips_copy,
+            .is_repeated = manifest_is_volume_repeated(m, i)};
     }
     if (!are_real) {
         return ERR_OK;

@@ -262,6 +262,12 @@ static enum err apply_reports(struct apply *a, uint16_t kind, struct reader *r)
 
 /* ---- restores -------------------------------------------------------------------------------- */
 
+/* These rows describe the moment of the snapshot, and would be wrong at any later time. */
+static bool is_left_out_of_restores(const struct fleet_row *row)
+{
+    return row->kind == FLEET_KEPT || row->kind == FLEET_PAUSE;
+}
+
 enum err fleet_restore_encode(struct bytes key, struct bytes value, struct buf *to)
 {
     struct fleet_row row;
@@ -272,7 +278,9 @@ enum err fleet_restore_encode(struct bytes key, struct bytes value, struct buf *
     if (!fleet_key_decode(key, &row) || fleet_value_decode(value, &row) != ERR_OK) {
         return ERR_CORRUPT;
     }
-    fleet_row_write(&w, &row);
+    if (!is_left_out_of_restores(&row)) {
+        fleet_row_write(&w, &row);
+    }
     return w.err;
 }
 
@@ -309,7 +317,8 @@ static enum err apply_restored_row(struct apply *a, uint16_t kind, struct reader
         return ERR_OK;
     }
     fleet_row_read(r, &row);
-    if (!apply_body_whole(r) || (row.kind == FLEET_ANONYMOUS && kind == FLEET_CMD_AGAIN)) {
+    if (!apply_body_whole(r) || is_left_out_of_restores(&row) ||
+        (row.kind == FLEET_ANONYMOUS && kind == FLEET_CMD_AGAIN)) {
         return apply_refuse(a, ERR_BAD_INPUT, FLEET_MALFORMED);
     }
     enum err err = ERR_OK;
@@ -353,6 +362,7 @@ enum err fleet_apply(struct apply *a, uint16_t kind, struct bytes body)
     case FLEET_CMD_DEPLOY_FIFTH:
         return fleet_apply_deploy(a, kind, &r);
     case FLEET_CMD_ORDER:
+    case FLEET_CMD_PAUSE:
     case FLEET_CMD_RUN:
     case FLEET_CMD_RUN_LARGE:
         return fleet_apply_operation(a, kind, &r);
@@ -371,6 +381,8 @@ enum err fleet_apply(struct apply *a, uint16_t kind, struct bytes body)
     case FLEET_CMD_VOLUME:
     case FLEET_CMD_VOLUME_OF_PROJECT:
         return fleet_apply_volume(a, kind, &r);
+    case FLEET_CMD_VOLUMES:
+        return fleet_apply_volumes(a, &r);
     case FLEET_CMD_ANONYMOUS:
         return fleet_apply_anonymous(a, &r);
     default:

@@ -41,7 +41,9 @@ enum {
     FLEET_CMD_ANONYMOUS = 0x190e,     /* see fleet_anonymous.h */
     FLEET_CMD_REPORT_PORTS = 0x190f,  /* a REPORT that includes `ports` and `token_hash` */
     FLEET_CMD_DEPLOY_FIFTH = 0x1910,  /* a DEPLOY whose manifest may need feature level 5 */
-    FLEET_CMD_VOLUME_OF_PROJECT = 0x1911 /* a VOLUME that also gives a new volume its owner */
+    FLEET_CMD_VOLUME_OF_PROJECT = 0x1911, /* a VOLUME that also gives a new volume its owner */
+    FLEET_CMD_VOLUMES = 0x1912,           /* see fleet_volume.h */
+    FLEET_CMD_PAUSE = 0x1913 /* a FLEET_STOP order that also writes a FLEET_PAUSE row */
 };
 
 enum {
@@ -77,8 +79,11 @@ enum fleet_row_kind {
     /* The following kinds need feature level 3, and are named after a volume: */
     FLEET_VOLUME = 'u',
     FLEET_DISCARD = 'w',
-    FLEET_OWNER = 'o',    /* needs feature level 5 */
-    FLEET_ANONYMOUS = 'y' /* named after a service; needs feature level 4 */
+    FLEET_OWNER = 'o', /* needs feature level 5 */
+    FLEET_KEPT = 'k',  /* needs feature level 5 */
+    /* The following kinds are named after a service: */
+    FLEET_ANONYMOUS = 'y', /* needs feature level 4 */
+    FLEET_PAUSE = 'p'      /* needs feature level 5 */
 };
 
 /* ---- rows ------------------------------------------------------------------------------------ */
@@ -340,6 +345,12 @@ struct fleet_volume {
     clk_ms created_ms;
 };
 
+/* A directory that a volume had until it was restored or removed. */
+struct fleet_kept_directory {
+    struct fleet_volume_directory directory;
+    clk_ms kept_ms; /* equal for the volumes that one command has switched */
+};
+
 /* The anonymous volumes of one instance (fleet_anonymous.h). */
 struct fleet_anonymous_set {
     uint32_t node;
@@ -371,6 +382,8 @@ struct fleet_row {
         struct fleet_volume_directory discard; /* a directory that its node is to delete */
         struct fleet_anonymous_set anonymous;
         struct bytes owner; /* the project to which a volume belongs, also without services */
+        struct fleet_kept_directory kept;
+        uint64_t paused_revision; /* the service's revision after a restore has stopped it */
     };
 };
 

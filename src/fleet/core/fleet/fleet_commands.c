@@ -459,10 +459,11 @@ enum err fleet_apply_operation(struct apply *a, uint16_t kind, struct reader *r)
     struct bytes name = read_blob(r, reader_left(r));
     uint32_t number = read_u32(r);
     const struct bytes arguments =
-        kind == FLEET_CMD_ORDER
+        kind == FLEET_CMD_ORDER || kind == FLEET_CMD_PAUSE
             ? bytes_of(NULL, 0)
             : read_blob(r, kind == FLEET_CMD_RUN ? FLEET_TEXT_MAX : FLEET_ARGUMENTS_MAX);
     if (!apply_body_whole(r) || operation > FLEET_REMOVE ||
+        (kind == FLEET_CMD_PAUSE && operation != FLEET_STOP) ||
         (arguments.len > 0 &&
          (operation != FLEET_RUN_JOB || arguments.data[arguments.len - 1] != 0))) {
         return apply_refuse(a, ERR_BAD_INPUT, FLEET_MALFORMED);
@@ -474,6 +475,10 @@ enum err fleet_apply_operation(struct apply *a, uint16_t kind, struct reader *r)
         err = apply_refuse_about(a, err, "nothing is deployed under this name", name);
     } else if (err == ERR_OK) {
         err = perform_operation(a, &w, operation, number);
+        if (err == ERR_OK && kind == FLEET_CMD_PAUSE) {
+            err = fleet_store_row(
+                a, &(struct fleet_row){FLEET_PAUSE, name, .paused_revision = a->index});
+        }
     }
     arena_done(&w.arena);
     return err;

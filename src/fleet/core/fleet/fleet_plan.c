@@ -108,7 +108,7 @@ static enum err apply_planned_delete(struct apply *a, const struct fleet_row *ro
 {
     static const enum fleet_row_kind all[] = {FLEET_REPORT, FLEET_INSTANCE, FLEET_ARGUMENTS,
                                               FLEET_RUN,    FLEET_RELEASE,  FLEET_DEPLOYMENT,
-                                              FLEET_SERVICE};
+                                              FLEET_PAUSE,  FLEET_SERVICE};
 
     if (row->kind == FLEET_SERVICE) {
         struct service_deletion deletion = {a, row->name};

@@ -69,6 +69,7 @@ ERR_CHECKED enum err fleet_apply_deploy(struct apply *a, uint16_t kind, struct r
 ERR_CHECKED enum err fleet_apply_operation(struct apply *a, uint16_t kind, struct reader *r);
 ERR_CHECKED enum err fleet_apply_plan(struct apply *a, struct reader *r);
 ERR_CHECKED enum err fleet_apply_volume(struct apply *a, uint16_t kind, struct reader *r);
+ERR_CHECKED enum err fleet_apply_volumes(struct apply *a, struct reader *r);
 /* Records the owner of the volume, unless the volume exists and has one. */
 ERR_CHECKED enum err fleet_claim_volume(struct apply *a, struct bytes name, struct bytes project);
 ERR_CHECKED enum err fleet_apply_anonymous(struct apply *a, struct reader *r);

@@ -89,6 +89,10 @@ static const struct fleet_column VOLUME[] = {
 };
 static const struct fleet_column DISCARD[] = {NUMBER(discard.node), NUMBER(discard.id)};
 static const struct fleet_column OWNER[] = {COLUMN(owner, MANIFEST_NAME_MAX)};
+static const struct fleet_column KEPT[] = {
+    NUMBER(kept.directory.node), NUMBER(kept.directory.id), NUMBER(kept.kept_ms),
+};
+static const struct fleet_column PAUSE[] = {NUMBER(paused_revision)};
 static const struct fleet_column ANONYMOUS[] = {
     NUMBER(anonymous.node), NUMBER(anonymous.id), NUMBER(anonymous.holder), NUMBER(anonymous.host),
     NUMBER(anonymous.detached_ms), NUMBER(anonymous.is_stranded),
@@ -114,6 +118,8 @@ static const struct row_layout {
     {FLEET_VOLUME, false, COLUMNS(VOLUME)},
     {FLEET_DISCARD, true, COLUMNS(DISCARD)},
     {FLEET_OWNER, false, COLUMNS(OWNER)},
+    {FLEET_KEPT, true, COLUMNS(KEPT)},
+    {FLEET_PAUSE, false, COLUMNS(PAUSE)},
     {FLEET_ANONYMOUS, true, COLUMNS(ANONYMOUS)},
 };
 

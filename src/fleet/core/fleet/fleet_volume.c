@@ -1,12 +1,19 @@
 /* Encodes and applies the commands for volumes. See fleet_volume.h.
  *
  * The command body is: version u8 = 1 | verb u8 | name blob | node u32 | directory ID u64
- * In VOLUME_OF_PROJECT, a blob with the project follows. */
+ * In VOLUME_OF_PROJECT, a blob with the project follows. In VOLUMES, the last three fields
+ * repeat. */
 #include "fleet/fleet_volume.h"
 
 #include "fleet/fleet_priv.h"
 #include "fleet/fleet_project.h"
 #include "manifest/manifest_project.h"
+
+#define TARGET_REMOVED                                                                             \
+    "the target node was removed during the copy, so the volume keeps its contents: choose "       \
+    "another node"
+#define USED_DURING_COPY                                                                           \
+    "the volume was used or changed during the copy, so it keeps its contents: try again"
 
 /* ---- the services that use a volume ---------------------------------------------------------- */
 
@@ -16,6 +23,7 @@ struct volume_claim_scan {
     void *context;
     struct arena arena;
     bool is_stopped;
+    bool is_paused;
     uint32_t release;
     struct manifest manifest;
     bool is_running;
@@ -56,9 +64,9 @@ static enum err visit_release_volumes(void *context, const struct fleet_row *row
     const bool is_current = row->release.phase <= FLEET_STABLE;
     for (uint32_t i = 0; i < walk->manifest.volumes.count && (is_current || walk->is_running);
          i++) {
-        const struct fleet_service_volume_claim user = {manifest_volume_at(&walk->manifest, i).name,
-                                                        row->name, is_current && !walk->is_stopped,
-                                                        walk->is_running};
+        const struct fleet_service_volume_claim user = {
+            manifest_volume_at(&walk->manifest, i).name, row->name, is_current && !walk->is_stopped,
+            walk->is_running, is_current && walk->is_paused};
         TRY(walk->visit(walk->context, &user));
     }
     return ERR_OK;
@@ -67,7 +75,10 @@ static enum err visit_release_volumes(void *context, const struct fleet_row *row
 static enum err visit_service_volumes(void *context, const struct fleet_row *row)
 {
     struct volume_claim_scan *walk = context;
+    struct fleet_row pause;
+    TRY(err_ignore(fleet_get_row(walk->txn, FLEET_PAUSE, row->name, 0, &pause), ERR_NOT_FOUND));
     walk->is_stopped = row->service.stopped;
+    walk->is_paused = row->service.stopped && pause.paused_revision == row->service.revision;
     return fleet_each_row(walk->txn, FLEET_RELEASE, row->name, visit_release_volumes, walk);
 }
 
@@ -112,10 +123,34 @@ static enum err require_volume_unused(struct apply *a, struct bytes name, bool *
 
 /* ---- owners ---------------------------------------------------------------------------------- */
 
+static enum err stop_at_row(void *context, const struct fleet_row *row)
+{
+    (void)context;
+    (void)row;
+    return ERR_EXISTS;
+}
+
+enum err fleet_find_volume_name(struct table_txn *txn, struct bytes name)
+{
+    struct fleet_row row;
+    enum err err = fleet_get_row(txn, FLEET_VOLUME, name, 0, &row);
+    if (err != ERR_NOT_FOUND || name.len == 0) {
+        return err;
+    }
+    err = fleet_each_row(txn, FLEET_KEPT, name, stop_at_row, NULL);
+    return err == ERR_OK ? ERR_NOT_FOUND : err_ignore(err, ERR_EXISTS);
+}
+
+static enum err release_unused_name(struct apply *a, struct bytes name)
+{
+    const enum err err = fleet_find_volume_name(a->txn, name);
+    return err == ERR_NOT_FOUND ? fleet_delete_row(a, FLEET_OWNER, name, 0) : err;
+}
+
 enum err fleet_claim_volume(struct apply *a, struct bytes name, struct bytes project)
 {
     struct fleet_row row;
-    enum err err = fleet_get_row(a->txn, FLEET_VOLUME, name, 0, &row);
+    enum err err = fleet_find_volume_name(a->txn, name);
     err = err == ERR_OK ? fleet_get_row(a->txn, FLEET_OWNER, name, 0, &row) : err;
     return err == ERR_NOT_FOUND
                ? fleet_store_row(a, &(struct fleet_row){FLEET_OWNER, name, .owner = project})
@@ -127,7 +162,7 @@ enum err fleet_get_volume_owner(struct table_txn *txn, struct bytes name, struct
 {
     struct fleet_row row;
     struct fleet_membership membership = {.project = BYTES_LITERAL("")};
-    enum err err = fleet_get_row(txn, FLEET_VOLUME, name, 0, &row);
+    enum err err = fleet_find_volume_name(txn, name);
     err = err == ERR_OK ? fleet_get_row(txn, FLEET_OWNER, name, 0, &row) : err;
     if (err != ERR_NOT_FOUND) {
         *ret_project = err == ERR_OK ? row.owner : BYTES_LITERAL("");
@@ -152,24 +187,36 @@ enum err fleet_volume_encode(enum fleet_volume_operation operation, struct bytes
     return w.err;
 }
 
-static uint32_t directory_deletion_row_number(uint64_t id)
+static uint32_t directory_row_number(uint64_t id)
 {
     return (uint32_t)id | 1;
 }
 
+/* Returns ERR_NOT_FOUND unless the directory with this ID is kept. */
+static enum err get_kept_row(struct table_txn *txn, struct bytes name, uint64_t id,
+                             struct fleet_row *ret_row)
+{
+    TRY(fleet_get_row(txn, FLEET_KEPT, name, directory_row_number(id), ret_row));
+    return ret_row->kept.directory.id == id ? ERR_OK : ERR_NOT_FOUND;
+}
+
 /* Asks the node of `old` to delete that directory. Does nothing if the node has left the cluster,
- * or if the directory is `kept`: a machine that has joined again has a new node ID. */
+ * if the directory is kept, or if it is `home`: a machine that has joined again has a new node
+ * ID. */
 static enum err request_directory_deletion(struct apply *a, struct bytes name,
                                            struct fleet_volume_directory old,
-                                           struct fleet_volume_directory kept)
+                                           struct fleet_volume_directory home)
 {
     struct fleet_row row;
-    enum err err = fleet_get_row(a->txn, FLEET_NODE, BYTES_LITERAL(""), old.node, &row);
-    if (err != ERR_OK || old.id == 0 || old.id == kept.id) {
+    enum err err = get_kept_row(a->txn, name, old.id, &row);
+    if (err != ERR_NOT_FOUND) {
+        return err;
+    }
+    err = fleet_get_row(a->txn, FLEET_NODE, BYTES_LITERAL(""), old.node, &row);
+    if (err != ERR_OK || old.id == 0 || old.id == home.id) {
         return err_ignore(err, ERR_NOT_FOUND);
     }
-    row = (struct fleet_row){FLEET_DISCARD, name, directory_deletion_row_number(old.id),
-                             .discard = old};
+    row = (struct fleet_row){FLEET_DISCARD, name, directory_row_number(old.id), .discard = old};
     return fleet_store_row(a, &row);
 }
 
@@ -231,8 +278,8 @@ static enum err replace_volume_directory(struct apply *a, struct fleet_row *row,
     if (next.id != 0) {
         return fleet_store_row(a, row);
     }
-    TRY(fleet_delete_row(a, FLEET_OWNER, row->name, 0));
-    return fleet_delete_row(a, FLEET_VOLUME, row->name, 0);
+    TRY(fleet_delete_row(a, FLEET_VOLUME, row->name, 0));
+    return release_unused_name(a, row->name);
 }
 
 static enum err commit_volume_copy(struct apply *a, struct fleet_row *row)
@@ -241,9 +288,7 @@ static enum err commit_volume_copy(struct apply *a, struct fleet_row *row)
     enum err err =
         fleet_get_row(a->txn, FLEET_NODE, BYTES_LITERAL(""), row->volume.next.node, &node);
     if (err == ERR_NOT_FOUND) {
-        return apply_refuse(a, ERR_CONFLICT,
-                            "the target node was removed during the copy, so the volume keeps its "
-                            "contents: choose another node");
+        return apply_refuse(a, ERR_CONFLICT, TARGET_REMOVED);
     }
     TRY(err);
     return replace_volume_directory(a, row, row->volume.next);
@@ -281,9 +326,7 @@ static enum err apply_volume_operation(struct apply *a, enum fleet_volume_operat
         return begin_volume_copy(a, row, given);
     case FLEET_VOLUME_COMMIT:
         if (!is_next && !is_same_directory(given, volume->home)) {
-            return apply_refuse(a, ERR_CONFLICT,
-                                "the volume was used or changed during the copy, so it keeps its "
-                                "contents: try again");
+            return apply_refuse(a, ERR_CONFLICT, USED_DURING_COPY);
         }
         return is_next ? commit_volume_copy(a, row) : ERR_OK;
     case FLEET_VOLUME_ABORT:
@@ -303,7 +346,7 @@ static enum err apply_volume_operation(struct apply *a, enum fleet_volume_operat
     case FLEET_VOLUME_DELETED:
         break;
     }
-    return fleet_delete_row(a, FLEET_DISCARD, row->name, directory_deletion_row_number(given.id));
+    return fleet_delete_row(a, FLEET_DISCARD, row->name, directory_row_number(given.id));
 }
 
 enum err fleet_apply_volume(struct apply *a, uint16_t kind, struct reader *r)
@@ -328,6 +371,185 @@ enum err fleet_apply_volume(struct apply *a, uint16_t kind, struct reader *r)
     }
     TRY(err_ignore(err, ERR_NOT_FOUND));
     return apply_volume_operation(a, operation, &row, given);
+}
+
+/* ---- kept directories ------------------------------------------------------------------------ */
+
+struct volumes_entry {
+    struct bytes name;
+    struct fleet_volume_directory directory;
+};
+
+enum err fleet_volumes_encode(enum fleet_volumes_operation operation, struct bytes name,
+                              struct fleet_volume_directory directory, struct buf *to)
+{
+    struct writer w = writer_of(to);
+    if (to->len == 0) {
+        w = apply_body_begin(to);
+        write_u8(&w, (uint8_t)operation);
+    }
+    write_blob(&w, name);
+    write_u32(&w, directory.node);
+    write_u64(&w, directory.id);
+    return w.err;
+}
+
+static bool read_entry(struct reader *r, struct volumes_entry *ret_entry)
+{
+    ret_entry->name = read_blob(r, MANIFEST_NAME_MAX);
+    ret_entry->directory.node = read_u32(r);
+    ret_entry->directory.id = read_u64(r);
+    return reader_ok(r) && manifest_validate_name(ret_entry->name) == NULL;
+}
+
+/* Like replace_volume_directory, but keeps the old directory if its node is still a member. */
+static enum err replace_and_keep_directory(struct apply *a, struct fleet_row *row,
+                                           struct fleet_volume_directory next)
+{
+    const struct fleet_volume_directory old = row->volume.home;
+    struct fleet_row node;
+    const enum err err = fleet_get_row(a->txn, FLEET_NODE, BYTES_LITERAL(""), old.node, &node);
+    TRY(err_ignore(err, ERR_NOT_FOUND));
+    if (row->volume.next.id != next.id) {
+        TRY(cancel_volume_copy(a, row));
+    }
+    if (err == ERR_OK && old.id != 0 && old.id != next.id) {
+        TRY(fleet_store_row(a,
+                            &(struct fleet_row){FLEET_KEPT, row->name, directory_row_number(old.id),
+                                                .kept = {old, a->time_ms}}));
+    }
+    return replace_volume_directory(a, row, next);
+}
+
+/* Rejects the command, and sets `*ret_is_possible` to false, unless the volume can be switched. */
+static enum err check_switch(struct apply *a, const struct volumes_entry *entry,
+                             bool *ret_is_possible)
+{
+    struct fleet_row row;
+    struct fleet_row other;
+    TRY(err_ignore(fleet_get_row(a->txn, FLEET_VOLUME, entry->name, 0, &row), ERR_NOT_FOUND));
+    *ret_is_possible = false;
+    enum err err =
+        fleet_get_row(a->txn, FLEET_NODE, BYTES_LITERAL(""), entry->directory.node, &other);
+    if (err != ERR_OK) {
+        return err == ERR_NOT_FOUND ? apply_refuse(a, ERR_CONFLICT, TARGET_REMOVED) : err;
+    }
+    if (entry->directory.id != 0 && (is_same_directory(entry->directory, row.volume.home) ||
+                                     is_same_directory(entry->directory, row.volume.next))) {
+        *ret_is_possible = true;
+        return ERR_OK;
+    }
+    err = get_kept_row(a->txn, entry->name, entry->directory.id, &other);
+    TRY(err_ignore(err, ERR_NOT_FOUND));
+    return err == ERR_OK && is_same_directory(entry->directory, other.kept.directory)
+               ? require_volume_unused(a, entry->name, ret_is_possible)
+               : apply_refuse_about(a, ERR_CONFLICT, USED_DURING_COPY, entry->name);
+}
+
+static enum err switch_volume(struct apply *a, const struct volumes_entry *entry)
+{
+    struct fleet_row row;
+    const enum err err = fleet_get_row(a->txn, FLEET_VOLUME, entry->name, 0, &row);
+    TRY(err_ignore(err, ERR_NOT_FOUND));
+    if (is_same_directory(entry->directory, row.volume.home)) {
+        return ERR_OK;
+    }
+    row.volume.created_ms = err == ERR_OK ? row.volume.created_ms : a->time_ms;
+    TRY(fleet_delete_row(a, FLEET_KEPT, entry->name, directory_row_number(entry->directory.id)));
+    return replace_and_keep_directory(a, &row, entry->directory);
+}
+
+static enum err switch_volumes(struct apply *a, struct reader entries)
+{
+    struct volumes_entry entry;
+    for (struct reader r = entries; read_entry(&r, &entry);) {
+        bool is_possible = false;
+        const enum err err = check_switch(a, &entry, &is_possible);
+        if (!is_possible) {
+            return err;
+        }
+    }
+    while (read_entry(&entries, &entry)) {
+        TRY(switch_volume(a, &entry));
+    }
+    return ERR_OK;
+}
+
+struct kept_discard {
+    struct apply *a;
+    clk_ms kept_ms; /* selects the rows; 0 for all */
+};
+
+static enum err discard_kept_directory(void *context, const struct fleet_row *row)
+{
+    const struct kept_discard *discard = context;
+    struct apply *a = discard->a;
+    uint8_t copy[MANIFEST_NAME_MAX];
+    struct fleet_row volume;
+    if (discard->kept_ms != 0 && discard->kept_ms != row->kept.kept_ms) {
+        return ERR_OK;
+    }
+    bytes_copy(copy, row->name);
+    const struct bytes name = bytes_of(copy, row->name.len);
+    TRY(err_ignore(fleet_get_row(a->txn, FLEET_VOLUME, name, 0, &volume), ERR_NOT_FOUND));
+    TRY(fleet_delete_row(a, FLEET_KEPT, name, row->number));
+    if (row->kept.directory.id != volume.volume.next.id) {
+        TRY(request_directory_deletion(a, name, row->kept.directory, volume.volume.home));
+    }
+    return release_unused_name(a, name);
+}
+
+static enum err retire_or_purge_volume(struct apply *a, struct bytes name, bool purges)
+{
+    struct fleet_row row;
+    bool is_idle = false;
+    enum err err = fleet_get_row(a->txn, FLEET_VOLUME, name, 0, &row);
+    if (err == ERR_OK) {
+        err = require_volume_unused(a, name, &is_idle);
+        if (!is_idle) {
+            return err;
+        }
+        err = replace_and_keep_directory(a, &row, (struct fleet_volume_directory){0});
+    } else if (err == ERR_NOT_FOUND && purges) {
+        err = fleet_find_volume_name(a->txn, name);
+    }
+    if (err == ERR_NOT_FOUND) {
+        return apply_refuse_about(a, err, "no such volume", name);
+    }
+    return err == ERR_OK && purges
+               ? fleet_each_row(a->txn, FLEET_KEPT, name, discard_kept_directory,
+                                &(struct kept_discard){a, 0})
+               : err;
+}
+
+/* The directories of one restore go together, because a part of them would be mixed contents. */
+static enum err expire_kept_directories(struct apply *a, const struct volumes_entry *entry)
+{
+    struct fleet_row row;
+    const enum err err = get_kept_row(a->txn, entry->name, entry->directory.id, &row);
+    return err != ERR_OK
+               ? err_ignore(err, ERR_NOT_FOUND)
+               : fleet_each_row(a->txn, FLEET_KEPT, BYTES_LITERAL(""), discard_kept_directory,
+                                &(struct kept_discard){a, row.kept.kept_ms});
+}
+
+enum err fleet_apply_volumes(struct apply *a, struct reader *r)
+{
+    struct volumes_entry entry;
+    const uint8_t operation = read_u8(r);
+    const struct reader entries = *r;
+    bool is_valid = read_entry(r, &entry) && operation <= FLEET_VOLUMES_EXPIRE;
+    for (size_t count = 1; is_valid && reader_left(r) > 0; count++) {
+        is_valid = operation == FLEET_VOLUMES_SWITCH && count < FLEET_SWITCHED_VOLUMES_MAX &&
+                   read_entry(r, &entry);
+    }
+    if (!is_valid) {
+        return apply_refuse(a, ERR_BAD_INPUT, FLEET_MALFORMED);
+    }
+    return operation == FLEET_VOLUMES_SWITCH ? switch_volumes(a, entries)
+           : operation == FLEET_VOLUMES_EXPIRE
+               ? expire_kept_directories(a, &entry)
+               : retire_or_purge_volume(a, entry.name, operation == FLEET_VOLUMES_PURGE);
 }
 
 /* ---- restoring a snapshot -------------------------------------------------------------------- */
@@ -355,12 +577,43 @@ static enum err keep_volume_on_restore(void *context, const struct fleet_row *li
     return err;
 }
 
+/* Stores a kept directory and its owner, unless the snapshot uses the directory or gives its name
+ * to another project. */
+static enum err stage_kept_directory(struct apply *staging, const struct fleet_row *kept,
+                                     const struct fleet_row *owner)
+{
+    struct fleet_row row;
+    TRY(err_ignore(fleet_get_row(staging->txn, FLEET_VOLUME, kept->name, 0, &row), ERR_NOT_FOUND));
+    if (row.volume.home.id == kept->kept.directory.id) {
+        return ERR_OK;
+    }
+    const enum err err = fleet_get_row(staging->txn, FLEET_OWNER, kept->name, 0, &row);
+    TRY(err_ignore(err, ERR_NOT_FOUND));
+    if (err == ERR_OK && !bytes_eq(row.owner, owner->owner)) {
+        return ERR_OK;
+    }
+    TRY(owner->owner.len > 0 ? fleet_store_row(staging, owner) : ERR_OK);
+    return fleet_store_row(staging, kept);
+}
+
+static enum err keep_kept_directory_on_restore(void *context, const struct fleet_row *live)
+{
+    struct apply *staging = context;
+    struct fleet_row owner;
+    TRY(err_ignore(fleet_get_row(staging->txn, FLEET_OWNER, live->name, 0, &owner), ERR_NOT_FOUND));
+    table_turn(staging->txn, true);
+    const enum err err = stage_kept_directory(staging, live, &owner);
+    table_turn(staging->txn, false);
+    return err;
+}
+
 enum err fleet_keep_volumes_on_restore(struct apply *a, bool spares_members)
 {
     struct apply staging = *a;
     (void)spares_members;
     staging.changes = NULL;
-    return fleet_each_row(a->txn, FLEET_VOLUME, BYTES_LITERAL(""), keep_volume_on_restore,
+    TRY(fleet_each_row(a->txn, FLEET_VOLUME, BYTES_LITERAL(""), keep_volume_on_restore, &staging));
+    return fleet_each_row(a->txn, FLEET_KEPT, BYTES_LITERAL(""), keep_kept_directory_on_restore,
                           &staging);
 }
 
@@ -382,7 +635,7 @@ static enum err keep_deletion_on_restore(void *context, const struct fleet_row *
 static enum err cancel_restored_deletion(void *context, const struct fleet_row *live)
 {
     struct apply *staging = context;
-    const uint32_t number = directory_deletion_row_number(live->volume.home.id);
+    const uint32_t number = directory_row_number(live->volume.home.id);
     table_turn(staging->txn, true);
     const enum err err = fleet_delete_row(staging, FLEET_DISCARD, live->name, number);
     table_turn(staging->txn, false);

@@ -6,10 +6,14 @@
  *      service that lists the volume in `backup.staged` runs on that second directory.
  *   4. A directory that is no longer needed gets a FLEET_DISCARD row, until its node has deleted it
  *      (DELETED).
+ *   5. From feature level 5, a restore switches all its volumes with one command (SWITCH). That
+ *      command and RETIRE give each replaced directory a FLEET_KEPT row, and a later SWITCH can go
+ *      back to such a directory. Its node ends the row after some days or on a full disk (EXPIRE).
  *
  * Invariants:
- *   1. Only COMMIT and REMOVE discard a volume's directory, and only while no instance can use it.
- *   2. COMMIT fails if an instance has been given the volume's own directory since BEGIN. */
+ *   1. A volume loses its directory only while no instance can use it.
+ *   2. COMMIT and SWITCH fail if an instance has been given the volume's own directory since BEGIN.
+ *   3. A name keeps its owner while it has a volume or a kept directory. */
 #ifndef FLEET_FLEET_VOLUME_H
 #define FLEET_FLEET_VOLUME_H
 
@@ -17,8 +21,15 @@
 #include "manifest/manifest_volume.h"
 
 enum {
-    FLEET_VOLUME_COMMAND_MAX = 2 * MANIFEST_NAME_MAX + 32
+    FLEET_VOLUME_COMMAND_MAX = 2 * MANIFEST_NAME_MAX + 32,
+    /* Limit (count): The volumes that one restore switches. */
+    FLEET_SWITCHED_VOLUMES_MAX = 1024,
+    FLEET_KEPT_MS = 7 * 24 * 3600 * 1000
 };
+
+/* A variable of a service with `backup.staged`, such as "copy=data copy-logs=logs". The staged
+ * volume before each "=" gets the variable VOLUME_... of the volume after it. */
+#define FLEET_STANDS_FOR "STAGED_VOLUMES"
 
 enum fleet_volume_operation {
     FLEET_VOLUME_CREATED,
@@ -27,6 +38,14 @@ enum fleet_volume_operation {
     FLEET_VOLUME_ABORT,
     FLEET_VOLUME_REMOVE, /* ignores `directory` */
     FLEET_VOLUME_DELETED
+};
+
+/* The operations of a VOLUMES command. All but SWITCH have exactly one entry. */
+enum fleet_volumes_operation {
+    FLEET_VOLUMES_SWITCH, /* to directories of BEGIN or to kept ones; changes all volumes or none */
+    FLEET_VOLUMES_RETIRE, /* removes the volume, and keeps its directory; ignores `directory` */
+    FLEET_VOLUMES_PURGE,  /* removes the volume and its kept directories; ignores `directory` */
+    FLEET_VOLUMES_EXPIRE  /* discards a kept directory, and those that were kept together with it */
 };
 
 /* True if an instance with this role and `task` gets the real volumes of its manifest. Tests
@@ -52,6 +71,10 @@ fleet_volume_directory_for(const struct manifest *manifest, struct bytes name,
  * ERR_IN_USE or ERR_CONFLICT. Append a blob with the project for VOLUME_OF_PROJECT. */
 ERR_CHECKED enum err fleet_volume_encode(enum fleet_volume_operation operation, struct bytes name,
                                          struct fleet_volume_directory directory, struct buf *to);
+/* Adds an entry to a VOLUMES command, and starts that command if `to` is empty. The command may be
+ * rejected like a VOLUME command. */
+ERR_CHECKED enum err fleet_volumes_encode(enum fleet_volumes_operation operation, struct bytes name,
+                                          struct fleet_volume_directory directory, struct buf *to);
 /* Appends to a section of a plan that an instance on `node` is given the volume `name`. */
 ERR_CHECKED enum err fleet_plan_add_volume_assignment(struct bytes name, uint32_t node,
                                                       struct buf *to);
@@ -63,6 +86,8 @@ ERR_CHECKED enum err fleet_keep_volumes_on_restore(struct apply *a, bool spares_
  * those of directories that a volume has in either of them. */
 ERR_CHECKED enum err fleet_keep_deletions_on_restore(struct apply *a);
 
+/* Returns ERR_NOT_FOUND unless a volume or a kept directory has the name. */
+ERR_CHECKED enum err fleet_find_volume_name(struct table_txn *txn, struct bytes name);
 /* Reads the project to which a volume belongs, or an empty slice. A name does not tell, because
  * "shop-" also begins the volumes of shop-staging. A volume without a FLEET_OWNER row belongs to
  * the project of `user`, a service that uses it, if it is named after that project. `user` may be
@@ -76,6 +101,7 @@ struct fleet_service_volume_claim {
     struct bytes service;
     bool is_wanted;  /* the service is not stopped, and the release is stable or being rolled out */
     bool is_running; /* an instance of the release has been placed and has not ended */
+    bool is_paused;  /* a restore has stopped the service, and no command has changed it since */
 };
 
 typedef enum err fleet_volume_user_fn(void *context, const struct fleet_service_volume_claim *user);

@@ -34,6 +34,8 @@ static const struct machine_kind FLEET[] = {
     {FLEET_CMD_REPORT_PORTS, 4, "fleet_report_ports", fleet_apply, NULL},
     {FLEET_CMD_DEPLOY_FIFTH, 5, "fleet_deploy_fifth", admit_deploy, NULL},
     {FLEET_CMD_VOLUME_OF_PROJECT, 5, "fleet_volume_of_project", fleet_apply, NULL},
+    {FLEET_CMD_VOLUMES, 5, "fleet_volumes", fleet_apply, NULL},
+    {FLEET_CMD_PAUSE, 5, "fleet_pause", fleet_apply, NULL},
 };
 
 static const struct machine_kind SECRETS[] = {

@@ -21,8 +21,9 @@
 #include <sys/types.h>
 
 enum {
-    VOLUME_ID_SUFFIX_BYTES = 17, /* the "-ID" at the end of a directory's name */
-    VOLUME_DIRECTORY_MAX = 81    /* size of "NAME-ID", including the terminating zero */
+    VOLUME_SPARED_BYTES = 64 * 1024 * 1024, /* a restore leaves this much of the disk free */
+    VOLUME_ID_SUFFIX_BYTES = 17,            /* the "-ID" at the end of a directory's name */
+    VOLUME_DIRECTORY_MAX = 81               /* size of "NAME-ID", including the terminating zero */
 };
 
 /* Writes the name of a volume's directory to `dest`, and returns it. */

@@ -11,12 +11,14 @@
 #include "volume/volume_priv.h"
 
 #include <errno.h>
+#include <poll.h>
 #include <stdio.h>
 #include <sys/statvfs.h>
 #include <unistd.h>
 
 enum {
-    SPARED_BYTES = 64 * 1024 * 1024, /* disk space that is left for the node's own data */
+    SPACE_WAIT_MS = 5000,
+    SPACE_POLL_MS = 50,
     DIRECTORIES_BYTES_MAX = 256 * 1024 * 1024,
     CONTAINER_NOBODY = 65534
 };
@@ -118,11 +120,19 @@ static bool set_attributes(int parent, const char *name, const struct file_attri
            (is_link || fchmodat(parent, name, a->mode, AT_SYMLINK_NOFOLLOW) == 0);
 }
 
+/* Waits some seconds for space, because the node may be deleting kept data (kept_volumes.h). */
 static bool has_disk_space(int fd, size_t len)
 {
     struct statvfs disk;
+    for (int waited_ms = 0; waited_ms < SPACE_WAIT_MS; waited_ms += SPACE_POLL_MS) {
+        if (fstatvfs(fd, &disk) != 0 ||
+            disk.f_bavail * disk.f_frsize >= len + VOLUME_SPARED_BYTES) {
+            return true;
+        }
+        (void)poll(NULL, 0, SPACE_POLL_MS);
+    }
     errno = ENOSPC;
-    return fstatvfs(fd, &disk) != 0 || disk.f_bavail * disk.f_frsize >= len + SPARED_BYTES;
+    return false;
 }
 
 static enum err write_contents(struct volume_unpacker *u, int fd, uint64_t size)

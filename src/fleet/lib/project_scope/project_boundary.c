@@ -192,14 +192,13 @@ static enum err check_volume_owner(const struct boundary *b, const struct projec
                                    bool *ret_is_own)
 {
     struct bytes owner;
-    struct fleet_row row;
     TRY(fleet_get_volume_owner(b->claims.txn, wanted->name, BYTES_LITERAL(""), &owner));
     if (owner.len > 0) {
         *ret_is_own = true;
         return bytes_eq(owner, b->m->project) ? ERR_OK
                                               : reject_unoffered(b, wanted, "project", owner);
     }
-    const enum err err = fleet_get_row(b->claims.txn, FLEET_VOLUME, wanted->name, 0, &row);
+    const enum err err = fleet_find_volume_name(b->claims.txn, wanted->name);
     *ret_is_own = err == ERR_NOT_FOUND && !manifest_is_volume_external(b->m, wanted->name);
     return err_ignore(err, ERR_NOT_FOUND);
 }

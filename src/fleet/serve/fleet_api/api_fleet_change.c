@@ -69,8 +69,11 @@ static void propose_service_action(const struct web_ask *request,
         web_refuse(request->frontend, request->http, ERR_UNSUPPORTED, WEB_NOT_YET);
         return;
     }
-    const uint16_t kind =
-        has_arguments ? fleet_job_run_command_kind(order->arguments) : FLEET_CMD_ORDER;
+    const bool pauses = order->verb == FLEET_STOP && web_flag(request, "paused") &&
+                        node_level(request->frontend->web->node) >= LEVEL_FIFTH;
+    const uint16_t kind = has_arguments ? fleet_job_run_command_kind(order->arguments)
+                          : pauses      ? FLEET_CMD_PAUSE
+                                        : FLEET_CMD_ORDER;
     if (kind == FLEET_CMD_RUN_LARGE && node_level(request->frontend->web->node) < LEVEL_FOURTH) {
         web_refuse(request->frontend, request->http, ERR_UNSUPPORTED,
                    "arguments of more than %d bytes: " WEB_NOT_YET, FLEET_TEXT_MAX);

@@ -293,7 +293,7 @@ static enum err check_volume(void *context, struct table_txn *txn)
     TRY(fleet_get_volume_owner(txn, guard->volume, BYTES_LITERAL(""), &guard->owner));
     guard->has_isolated_owner = guard->owner.len > 0;
     TRY(fleet_each_volume_user(txn, find_owner_among_users, guard));
-    const bool is_new = fleet_get_row(txn, FLEET_VOLUME, guard->volume, 0, &row) == ERR_NOT_FOUND;
+    const bool is_new = fleet_find_volume_name(txn, guard->volume) == ERR_NOT_FOUND;
     if (is_new && guard->owner.len == 0 && guard->creates_volume) {
         guard->owner = api_fleet_project_of_new_volume(guard->request, guard->volume);
     }

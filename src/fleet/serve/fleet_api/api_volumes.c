@@ -3,7 +3,8 @@
  *   GET    volumes                                  all volumes, with their nodes and services
  *   POST   volumes/NAME/begin, commit, abort        ?node=ID&directory=NAME-ID; see fleet_volume.h.
  *                                                   ?project=NAME is the owner of a new volume
- *   DELETE volumes/NAME
+ *   POST   volumes/NAME/switch                      likewise; the body lists further volumes
+ *   DELETE volumes/NAME                             ?keep keeps the data; ?purge deletes kept data
  *   DELETE volumes/SERVICE/DIRECTORY                an anonymous volume; see fleet_anonymous.h */
 #include "clk/clk_now.h"
 #include "fleet/fleet_anonymous.h"
@@ -13,6 +14,7 @@
 #include "member/member.h"
 #include "text/text.h"
 #include "volume/volume.h"
+#include "web/web_json.h"
 
 struct volumes_render_context {
     const struct api_fleet_render_params *page;
@@ -38,6 +40,7 @@ static enum err add_volume_user(void *context, const struct fleet_service_volume
         if (bytes_eq(known->volume, user->volume)) {
             known->is_wanted = known->is_wanted || user->is_wanted;
             known->is_running = known->is_running || user->is_running;
+            known->is_paused = known->is_paused || user->is_paused;
             return ERR_OK;
         }
     }
@@ -55,6 +58,9 @@ static void render_volume_services(const struct volumes_render_context *all, str
             json_out_field_bytes(out, "name", user->service);
             json_out_field_bool(out, "enabled", user->is_wanted);
             json_out_field_bool(out, "running", user->is_running);
+            if (user->is_paused) {
+                json_out_field_bool(out, "paused", true);
+            }
             json_out_object_end(out);
         }
     }
@@ -75,10 +81,15 @@ static enum err find_volume_owner(const struct volumes_render_context *all, stru
     return ERR_OK;
 }
 
+/* Renders a FLEET_VOLUME or FLEET_KEPT row. */
 static enum err render_volume(void *context, const struct fleet_row *row)
 {
     const struct volumes_render_context *all = context;
-    const struct fleet_volume *volume = &row->volume;
+    const bool is_kept = row->kind == FLEET_KEPT;
+    const struct fleet_volume *volume =
+        is_kept
+            ? &(struct fleet_volume){.home = row->kept.directory, .created_ms = row->kept.kept_ms}
+            : &row->volume;
     struct json_out *out = all->page->out;
     struct member member;
     char text[VOLUME_DIRECTORY_MAX];
@@ -108,6 +119,11 @@ static enum err render_volume(void *context, const struct fleet_row *row)
                              : BYTES_LITERAL(""));
     text_utc(clk_meta_date(volume->created_ms), text);
     json_out_field_str(out, "made", text);
+    if (is_kept) {
+        text_utc(clk_meta_date(row->kept.kept_ms + FLEET_KEPT_MS), text);
+        json_out_field_str(out, "expires", text);
+        json_out_field_u64(out, "group", row->kept.kept_ms);
+    }
     render_volume_services(all, row->name);
     json_out_object_end(out);
     return ERR_OK;
@@ -123,6 +139,13 @@ enum err api_fleet_render_volumes(const struct api_fleet_render_params *page)
         err = fleet_each_row(page->txn, FLEET_VOLUME, BYTES_LITERAL(""), render_volume, &all);
     }
     json_out_array_end(page->out);
+    uint32_t level = 0;
+    err = err == ERR_OK ? level_read_active(page->txn, &level) : err;
+    if (err == ERR_OK && level >= LEVEL_FIFTH) {
+        json_out_field_array(page->out, "kept_volumes");
+        err = fleet_each_row(page->txn, FLEET_KEPT, BYTES_LITERAL(""), render_volume, &all);
+        json_out_array_end(page->out);
+    }
     buf_done(&all.users);
     return err == ERR_OK ? api_fleet_render_anonymous_volumes(page) : err;
 }
@@ -165,6 +188,82 @@ static void propose_volume_command(const struct web_ask *request, enum fleet_vol
     }
 }
 
+/* Proposes a VOLUMES command, whose encoding has ended with `err`. */
+static void propose_volumes_command(const struct web_ask *request, enum err err, struct bytes body)
+{
+    struct web_write *write = web_op_new(request->frontend, request->http, sizeof(*write));
+    if (write != NULL) {
+        write->done = web_answer_index;
+        write->refused = api_fleet_reject;
+        web_write_start(write, err, FLEET_CMD_VOLUMES, body);
+    }
+}
+
+static void remove_volume(const struct web_ask *request, struct bytes name)
+{
+    const bool purges = web_flag(request, "purge");
+    const struct fleet_volume_directory none = {0};
+    if (node_level(request->frontend->web->node) < LEVEL_FIFTH ||
+        !(purges || web_flag(request, "keep"))) {
+        propose_volume_command(request, FLEET_VOLUME_REMOVE, name, none);
+        return;
+    }
+    struct buf body;
+    buf_init(&body, FLEET_VOLUME_COMMAND_MAX);
+    const enum err err = fleet_volumes_encode(purges ? FLEET_VOLUMES_PURGE : FLEET_VOLUMES_RETIRE,
+                                              name, none, &body);
+    propose_volumes_command(request, err, buf_bytes(&body));
+    buf_done(&body);
+}
+
+/* Adds the volumes in the request's body to a SWITCH. Returns false if that has ended the request,
+ * or if its handler runs again later. */
+static bool add_further_volumes(const struct web_ask *request, struct buf *command)
+{
+    const struct bytes text = request->http->body;
+    struct err_note note = {{0}};
+    json_t *list = NULL;
+    bool is_valid =
+        web_json_parse(text.len > 0 ? text : BYTES_LITERAL("[]"), &list, &note) == ERR_OK &&
+        json_is_array(list) && json_array_size(list) < FLEET_SWITCHED_VOLUMES_MAX;
+    bool is_denied = false;
+    for (size_t i = 0; is_valid && !is_denied && i < json_array_size(list); i++) {
+        struct bytes name = BYTES_LITERAL("");
+        struct bytes directory = BYTES_LITERAL("");
+        struct fleet_volume_directory target = {0};
+        const struct web_field fields[] = {{"name", WEB_STRING, &name},
+                                           {"node", WEB_COUNT, &target.node},
+                                           {"directory", WEB_STRING, &directory}};
+        is_valid = web_json_fields_only(json_array_get(list, i), fields, COUNT_OF(fields), &note) ==
+                       ERR_OK &&
+                   manifest_validate_name(name) == NULL;
+        target.id = is_valid ? volume_directory_id(name, directory) : 0;
+        is_valid = target.id != 0 &&
+                   fleet_volumes_encode(FLEET_VOLUMES_SWITCH, name, target, command) == ERR_OK;
+        is_denied = is_valid && api_fleet_guard_volume(request, name);
+    }
+    json_decref(list);
+    if (!is_valid) {
+        web_refuse(request->frontend, request->http, ERR_BAD_INPUT,
+                   "expected a list of objects with \"name\", \"node\" and \"directory\"; one "
+                   "restore has a limit of %d volumes",
+                   FLEET_SWITCHED_VOLUMES_MAX);
+    }
+    return is_valid && !is_denied;
+}
+
+static void switch_volumes(const struct web_ask *request, struct bytes name,
+                           struct fleet_volume_directory directory)
+{
+    struct buf body;
+    buf_init(&body, (size_t)FLEET_SWITCHED_VOLUMES_MAX * FLEET_VOLUME_COMMAND_MAX);
+    const enum err err = fleet_volumes_encode(FLEET_VOLUMES_SWITCH, name, directory, &body);
+    if (add_further_volumes(request, &body)) {
+        propose_volumes_command(request, err, buf_bytes(&body));
+    }
+    buf_done(&body);
+}
+
 static void remove_anonymous_volume(const struct web_ask *request, struct bytes service,
                                     uint64_t id)
 {
@@ -191,10 +290,12 @@ void api_volume_change(const struct web_ask *request)
 {
     struct bytes action = request->rest;
     const struct bytes name = api_fleet_pop_segment(&action);
-    const enum fleet_volume_operation verb = bytes_eq_str(action, "begin")    ? FLEET_VOLUME_BEGIN
-                                             : bytes_eq_str(action, "commit") ? FLEET_VOLUME_COMMIT
-                                             : bytes_eq_str(action, "abort")  ? FLEET_VOLUME_ABORT
-                                                                              : FLEET_VOLUME_REMOVE;
+    const bool switches = bytes_eq_str(action, "switch");
+    const enum fleet_volume_operation verb = bytes_eq_str(action, "begin") ? FLEET_VOLUME_BEGIN
+                                             : switches || bytes_eq_str(action, "commit")
+                                                 ? FLEET_VOLUME_COMMIT
+                                             : bytes_eq_str(action, "abort") ? FLEET_VOLUME_ABORT
+                                                                             : FLEET_VOLUME_REMOVE;
     const bool removes = verb == FLEET_VOLUME_REMOVE;
     struct fleet_volume_directory directory = {0};
     if (request->http->method == HTTP1_METHOD_DELETE && manifest_validate_name(name) == NULL &&
@@ -204,14 +305,20 @@ void api_volume_change(const struct web_ask *request)
         web_refuse_path(request->frontend, request->http);
     } else if (removes != (request->http->method == HTTP1_METHOD_DELETE)) {
         web_refuse_method(request->frontend, request->http, removes ? "DELETE" : "POST");
-    } else if (node_level(request->frontend->web->node) < LEVEL_THIRD) {
+    } else if (node_level(request->frontend->web->node) < (switches ? LEVEL_FIFTH : LEVEL_THIRD)) {
         web_refuse(request->frontend, request->http, ERR_UNSUPPORTED, WEB_NOT_YET);
     } else if (!removes && !parse_directory_params(request, name, &directory)) {
         web_refuse(request->frontend, request->http, ERR_BAD_INPUT,
                    "expected ?node=ID&directory=%.*s-ID, with 16 hexadecimal digits as the "
                    "directory's ID",
                    BYTES_PRINT(name));
-    } else if (!api_fleet_guard_volume(request, name)) {
+    } else if (api_fleet_guard_volume(request, name)) {
+        return;
+    } else if (switches) {
+        switch_volumes(request, name, directory);
+    } else if (removes) {
+        remove_volume(request, name);
+    } else {
         propose_volume_command(request, verb, name, directory);
     }
 }

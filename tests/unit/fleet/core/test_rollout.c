@@ -494,6 +494,103 @@ static void a_volume_moves_only_if_nothing_has_used_it_during_the_copy(void **st
     assert_true(is_discarded(31) && node_of_volume("data") == 0);
 }
 
+/* Applies a VOLUMES command to directories on node 1. An ID of 0 leaves "logs" out. */
+static enum err apply_volumes_command(enum fleet_volumes_operation verb, uint64_t data,
+                                      uint64_t logs)
+{
+    OK(fleet_volumes_encode(verb, BYTES_LITERAL("data"), (struct fleet_volume_directory){1, data},
+                            &s.w->body));
+    if (logs != 0) {
+        OK(fleet_volumes_encode(verb, BYTES_LITERAL("logs"),
+                                (struct fleet_volume_directory){1, logs}, &s.w->body));
+    }
+    return world_run(s.w, FLEET_CMD_VOLUMES);
+}
+
+static void begin_copies(uint64_t data, uint64_t logs)
+{
+    OK(apply_volume_command(FLEET_VOLUME_BEGIN, 1, data));
+    OK(fleet_volume_encode(FLEET_VOLUME_BEGIN, BYTES_LITERAL("logs"),
+                           (struct fleet_volume_directory){1, logs}, &s.w->body));
+    OK(world_run(s.w, FLEET_CMD_VOLUME));
+}
+
+static uint64_t directory_of(const char *volume)
+{
+    return read_row(bytes_of_str(volume), FLEET_VOLUME, 0).volume.home.id;
+}
+
+static bool is_kept(const char *volume, uint32_t id)
+{
+    return read_row(bytes_of_str(volume), FLEET_KEPT, id).kept.directory.id == id;
+}
+
+static void a_switch_changes_all_volumes_or_none_and_can_be_undone(void **state)
+{
+    (void)state;
+    begin_copies(11, 13);
+    OK(apply_volumes_command(FLEET_VOLUMES_SWITCH, 11, 13));
+    begin_copies(21, 23);
+    assert_int_equal(apply_volumes_command(FLEET_VOLUMES_SWITCH, 21, 99), ERR_CONFLICT);
+    assert_int_equal(directory_of("data"), 11);
+    OK(apply_volumes_command(FLEET_VOLUMES_SWITCH, 21, 23));
+    OK(apply_volumes_command(FLEET_VOLUMES_SWITCH, 21, 23));
+    OK(apply_volume_command(FLEET_VOLUME_ABORT, 1, 11));
+    assert_true(is_kept("data", 11) && is_kept("logs", 13) && !is_discarded(11));
+    deploy("volumes=data", 1000);
+    assert_int_equal(apply_volumes_command(FLEET_VOLUMES_SWITCH, 11, 13), ERR_IN_USE);
+    apply_operation(FLEET_STOP, 0);
+    advance_time(1000);
+    OK(apply_volumes_command(FLEET_VOLUMES_SWITCH, 11, 13));
+    assert_true(directory_of("data") == 11 && directory_of("logs") == 13);
+    assert_true(is_kept("data", 21) && !is_kept("data", 11));
+    OK(apply_volumes_command(FLEET_VOLUMES_EXPIRE, 11, 0));
+    assert_true(is_kept("data", 21) && !is_discarded(11));
+    OK(apply_volumes_command(FLEET_VOLUMES_EXPIRE, 21, 0));
+    assert_true(is_discarded(21) && !is_kept("logs", 23));
+    assert_int_equal(apply_volumes_command(FLEET_VOLUMES_SWITCH, 21, 0), ERR_CONFLICT);
+}
+
+/* Tests the limit FLEET_SWITCHED_VOLUMES_MAX. */
+static void a_switch_has_a_limited_number_of_volumes(void **state)
+{
+    (void)state;
+    begin_copies(11, 13);
+    for (size_t extra = 0; extra < 2; extra++) {
+        for (size_t i = 1; i < FLEET_SWITCHED_VOLUMES_MAX + extra; i++) {
+            OK(fleet_volumes_encode(FLEET_VOLUMES_SWITCH, BYTES_LITERAL("logs"),
+                                    (struct fleet_volume_directory){1, 13}, &s.w->body));
+        }
+        assert_int_equal(apply_volumes_command(FLEET_VOLUMES_SWITCH, 11, 0),
+                         extra == 0 ? ERR_OK : ERR_BAD_INPUT);
+    }
+}
+
+static void begin_copy_for_project(const char *project, uint64_t id)
+{
+    OK(fleet_volume_encode(FLEET_VOLUME_BEGIN, BYTES_LITERAL("data"),
+                           (struct fleet_volume_directory){1, id}, &s.w->body));
+    struct writer w = writer_of(&s.w->body);
+    write_blob(&w, bytes_of_str(project));
+    OK(world_run(s.w, FLEET_CMD_VOLUME_OF_PROJECT));
+}
+
+static void a_removed_volume_keeps_its_owner_until_its_data_is_purged(void **state)
+{
+    (void)state;
+    begin_copy_for_project("shop", 11);
+    OK(apply_volumes_command(FLEET_VOLUMES_SWITCH, 11, 0));
+    OK(apply_volumes_command(FLEET_VOLUMES_RETIRE, 0, 0));
+    assert_true(directory_of("data") == 0 && is_kept("data", 11) && !is_discarded(11));
+    begin_copy_for_project("blog", 21);
+    OK(apply_volume_command(FLEET_VOLUME_ABORT, 1, 21));
+    assert_true(bytes_eq_str(read_row(BYTES_LITERAL("data"), FLEET_OWNER, 0).owner, "shop"));
+    OK(apply_volumes_command(FLEET_VOLUMES_PURGE, 0, 0));
+    assert_true(is_discarded(11) && !is_kept("data", 11));
+    assert_int_equal(read_row(BYTES_LITERAL("data"), FLEET_OWNER, 0).owner.len, 0);
+    assert_int_equal(apply_volumes_command(FLEET_VOLUMES_PURGE, 0, 0), ERR_NOT_FOUND);
+}
+
 static void a_task_on_a_removed_node_does_not_block_a_restore(void **state)
 {
     (void)state;
@@ -922,6 +1019,9 @@ int main(void)
         STORY(a_service_with_a_volume_waits_for_its_node),
         STORY(services_and_jobs_that_share_a_volume_share_its_node),
         STORY(a_volume_moves_only_if_nothing_has_used_it_during_the_copy),
+        STORY(a_switch_changes_all_volumes_or_none_and_can_be_undone),
+        STORY(a_switch_has_a_limited_number_of_volumes),
+        STORY(a_removed_volume_keeps_its_owner_until_its_data_is_purged),
         STORY(a_task_on_a_removed_node_does_not_block_a_restore),
         STORY(a_volume_is_not_switched_to_a_removed_node),
         STORY(instances_on_full_nodes_are_replaced_one_by_one),
