@@ -346,7 +346,7 @@ def a_private_api_shows_only_the_sign_in(world, tab):
         tab.use_token(None)
         tab.open("/ui/cluster?show=settings")
         tab.js("""const send = fetch;
-          globalThis.fetch = (url, options) => send(url, { ...options, headers: { ...options.headers, Via: '1.1 proxy' } });""")
+          globalThis.fetch = (url, options) => send(url, { ...options, headers: { ...options.headers, 'X-Forwarded-For': '192.0.2.1' } });""")
         tab.see("Sign in to see this cluster")
         tab.see_no("Permission denied")
         tab.click("Sign in")
