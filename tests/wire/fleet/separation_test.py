@@ -19,16 +19,16 @@ NO_NODE = -101
 REGISTRIES = ["registry:consul", "registry:eureka", "registry:zookeeper"]
 STAGING = {"project": "shop-staging", "isolated": True}
 site: Site
-production: Service
-staging: Service
+services: list[Service] = []  # the service orders of production and of staging
 
 
 def deploy(name: str, needs: list[str], **file: object) -> tuple[str, int]:
     """Returns the service's cluster-wide name and its release."""
     python = "/usr/bin/python3" if os.path.exists("/usr/bin/python3") else sys.executable
-    response = site.must("POST", "/v1/fleet/deploy", {
+    common: dict[str, object] = {
         "name": name, "run": f"exec {python} -ESc {shlex.quote(RELAY)}", "ports": ["nats", "zk", "eureka"], "needs": needs,
-        "rollout": AT_ONCE, "stop": {"delay": "0s"}, **file})
+        "rollout": AT_ONCE, "stop": {"delay": "0s"}}
+    response = site.must("POST", "/v1/fleet/deploy", common | file)
     return f"shop-staging-{name}" if file.get("project") == "shop-staging" else name, response["release"]
 
 
@@ -37,7 +37,6 @@ def consul_services(port: int, token: str = "") -> set[str]:
 
 
 def start_both_projects() -> None:
-    global production, staging
     nats_rig.wait_serving([site.nats])
     releases = [deploy("orders", [*REGISTRIES, "queue:MAIL"], project="shop"),
                 deploy("customers", ["registry:consul"], project="shop"),
@@ -47,8 +46,7 @@ def start_both_projects() -> None:
                 deploy("orders", [*REGISTRIES, "mail", "register:shop-staging-legacy", "queue:shop-staging_MAIL", "subject:shop-staging.>",
                                   "znode:/shop-staging"], **STAGING)]
     instances = [site.wait_ready(*release) for release in releases]
-    production, staging = Service(instances[0]), Service(instances[-1])
-    wait_until("all are registered", lambda: len(consul_services(site.node.http)) == len(releases))
+    services.extend([Service(instances[0]), Service(instances[-1])])
     for key in "config/application/db", "config/orders/db", "config/shop-staging-orders/db":
         check(put(site.node.http, key) == 200, key)
     znodes = connect(site.zk)
@@ -63,14 +61,14 @@ def connect(port: int) -> jute.Link:
     return link
 
 
-def check_configuration() -> None:
+def check_configuration(production: Service, staging: Service) -> None:
     for path, status in ("application/db", 404), ("orders/db", 404), ("orders/?recurse", 404), ("shop-staging-orders/db", 200):
         check(rig.ask(staging.http, "GET", f"/v1/kv/config/{path}").status == status, path)
     check(rig.ask(production.http, "GET", "/v1/kv/config/application/db").status == 200, "production has lost its configuration")
     check(put(staging.http, "other") == 403, "staging writes any key")
 
 
-def check_zookeeper() -> None:
+def check_zookeeper(staging: Service) -> None:
     znodes = connect(staging.zk)
     check(znodes.call("children", "/config/application", False).error == NO_NODE, "staging reads the shared configuration")
     check(znodes.call("children", "/services/customers", False).error == NO_AUTH, "staging lists production's instances")
@@ -105,7 +103,7 @@ def eureka_ports(service: Service, path: str) -> dict[str, list[int]]:
     return {name: [one["port"]["$"] for one in instances] for name, instances in apps.items() if instances}
 
 
-def check_eureka() -> None:
+def check_eureka(production: Service, staging: Service) -> None:
     for service in production, staging:
         check(register_with_eureka(service, "orders", service.http) == 204, "not registered")
     check(register_with_eureka(staging, "legacy", 1) == 204, "a name in register: is denied")
@@ -130,15 +128,16 @@ def check_eureka() -> None:
         check(eureka(service, "DELETE", f"/apps/{app}/host:{app}").status == 200, app)
 
 
-def check_consul() -> None:
+def check_consul(production: Service, staging: Service) -> None:
     """Both register the same ID on one node, as two containers with one port do."""
     for service in production, staging:
         registration = {"Name": "orders", "ID": "orders-8080", "Address": "127.0.0.1", "Port": service.http, "Check": {"TTL": "60s"}}
         for path, body in ("service/register", json.dumps(registration)), ("check/pass/service:orders-8080", None):
             response = rig.ask(service.http, "PUT", f"/v1/agent/{path}", body)
             check(response.status == 200, response.text())
-    for service, other in (staging, set()), (production, {"billing"}):
-        check(consul_services(service.http) == {"orders", "customers", "mail"} | other, consul_services(service.http))
+    both = {"orders", "customers", "mail"}
+    for service, names in (staging, both), (production, both | {"billing"}):
+        check(consul_services(service.http) == names, consul_services(service.http))
         rows = rig.ask(service.http, "GET", "/v1/health/service/orders?passing").json()
         check([(row["Service"]["Service"], row["Service"]["Port"]) for row in rows] == [("orders", service.http)], rows)
         rows = rig.ask(service.http, "GET", "/v1/catalog/service/orders").json()
@@ -153,7 +152,7 @@ def check_consul() -> None:
         check(rig.ask(service.http, "PUT", "/v1/agent/service/deregister/orders-8080").status == 200, "not deregistered")
 
 
-def check_nats() -> None:
+def check_nats(production: Service, staging: Service) -> None:
     own = {"name": "shop-staging_MAIL", "subjects": ["shop-staging.mail.>"]}
     with nats_rig.Link(production.nats) as other, nats_rig.Link(staging.nats) as link:
         nats_rig.api(other, "STREAM.CREATE.MAIL", {"name": "MAIL", "subjects": ["mail.>"]})
@@ -165,8 +164,9 @@ def check_nats() -> None:
             check(not may_publish(link, subject), subject)
         for subject in "mail.send", ">", "_INBOX.>", "_INBOX.*.*":
             check(not may_subscribe(link, subject), subject)
-        for change in ({"sources": [{"name": "MAIL"}]}, {"mirror": {"name": "MAIL"}}, {"subjects": ["orders.>"]},
-                       {"republish": {"src": "shop-staging.mail.>", "dest": "mail.>"}}):
+        changes: list[dict] = [{"sources": [{"name": "MAIL"}]}, {"mirror": {"name": "MAIL"}}, {"subjects": ["orders.>"]},
+                               {"republish": {"src": "shop-staging.mail.>", "dest": "mail.>"}}]
+        for change in changes:
             response = link.api("STREAM.UPDATE.shop-staging_MAIL", {**own, **change})
             check("permissions violation" in response.get("error", {}).get("description", ""), response)
         link.send("PUB shop-staging.mail.send mail.send 0\r\n\r\n")
@@ -180,13 +180,27 @@ def check_no_false_denials() -> None:
     check("register:billing" in needs and not any(need.endswith("orders") or need.startswith(("key:config", "registry:")) for need in needs), needs)
 
 
-CHECKS = [check_configuration, check_eureka, check_consul, check_zookeeper, check_nats, check_no_false_denials]
+def wait_until_each_has_one_instance() -> None:
+    def is_listed() -> bool:
+        apps = rig.ask(site.eureka, "GET", "/eureka/apps", None, {"Accept": "application/json"}).json()["applications"]
+        return apps["apps__hashcode"] == "UP_6_" and all(
+            len(rig.ask(site.node.http, "GET", f"/v1/health/service/{app['name']}?passing", None, {"X-Consul-Token": site.root_token}).json()) == 1
+            for app in apps["application"])
+    wait_until("each service has one healthy instance", is_listed)
+
+
+def check_all_protocols() -> None:
+    production, staging = services
+    for check_protocol in check_configuration, check_eureka, check_consul, check_nats:
+        wait_until_each_has_one_instance()
+        check_protocol(production, staging)
+    check_zookeeper(staging)
+    check_no_false_denials()
 
 
 def projects_are_separated_without_acls() -> None:
     start_both_projects()
-    for check_protocol in CHECKS:
-        check_protocol()
+    check_all_protocols()
 
 
 def projects_are_separated_although_the_anonymous_token_is_open() -> None:
@@ -194,8 +208,7 @@ def projects_are_separated_although_the_anonymous_token_is_open() -> None:
     site.must("PUT", "/v1/acl/policy", {"Name": "open", "Rules": 'key_prefix "" { policy = "write" }  service_prefix "" { policy = "write" }'})
     site.must("PUT", "/v1/acl/token/00000000-0000-0000-0000-000000000002", {"Policies": [{"Name": "open"}]})
     wait_until("the anonymous token has the policy", lambda: put(site.node.http, "other") == 200)
-    for check_protocol in CHECKS:
-        check_protocol()
+    check_all_protocols()
 
 
 def a_project_token_reads_only_its_own_services() -> None:
