@@ -153,7 +153,7 @@ def check_consul(production: Service, staging: Service) -> None:
 
 
 def check_nats(production: Service, staging: Service) -> None:
-    own = {"name": "shop-staging_MAIL", "subjects": ["shop-staging.mail.>"]}
+    own: dict[str, object] = {"name": "shop-staging_MAIL", "subjects": ["shop-staging.mail.>"]}
     with nats_rig.Link(production.nats) as other, nats_rig.Link(staging.nats) as link:
         nats_rig.api(other, "STREAM.CREATE.MAIL", {"name": "MAIL", "subjects": ["mail.>"]})
         nats_rig.api(link, "STREAM.CREATE.shop-staging_MAIL", own)
@@ -164,7 +164,7 @@ def check_nats(production: Service, staging: Service) -> None:
             check(not may_publish(link, subject), subject)
         for subject in "mail.send", ">", "_INBOX.>", "_INBOX.*.*":
             check(not may_subscribe(link, subject), subject)
-        changes: list[dict] = [{"sources": [{"name": "MAIL"}]}, {"mirror": {"name": "MAIL"}}, {"subjects": ["orders.>"]},
+        changes: list[dict[str, object]] = [{"sources": [{"name": "MAIL"}]}, {"mirror": {"name": "MAIL"}}, {"subjects": ["orders.>"]},
                                {"republish": {"src": "shop-staging.mail.>", "dest": "mail.>"}}]
         for change in changes:
             response = link.api("STREAM.UPDATE.shop-staging_MAIL", {**own, **change})
@@ -203,15 +203,19 @@ def projects_are_separated_without_acls() -> None:
     check_all_protocols()
 
 
-def projects_are_separated_although_the_anonymous_token_is_open() -> None:
+def projects_are_separated_although_acls_allow_everything() -> None:
     site.enable_acls()
     site.must("PUT", "/v1/acl/policy", {"Name": "open", "Rules": 'key_prefix "" { policy = "write" }  service_prefix "" { policy = "write" }'})
     site.must("PUT", "/v1/acl/token/00000000-0000-0000-0000-000000000002", {"Policies": [{"Name": "open"}]})
-    wait_until("the anonymous token has the policy", lambda: put(site.node.http, "other") == 200)
+    site.must("PUT", "/v1/flotilla/access", {"default": "allow"})
+    wait_until("the default policy is allow", lambda: rig.ask(site.node.http, "GET", "/v1/fleet/services").status == 200)
     check_all_protocols()
+    check(rig.ask(services[1].http, "GET", "/v1/fleet/services").status == 403, "staging has the default policy")
 
 
 def a_project_token_reads_only_its_own_services() -> None:
+    site.must("PUT", "/v1/flotilla/access", {"default": "deny"})
+    wait_until("the default policy is deny", lambda: rig.ask(site.node.http, "GET", "/v1/fleet/services").status == 403)
     token = site.token("staging", 'project "shop-staging" { policy = "write" }')
     check(consul_services(site.node.http, token) == {"shop-staging-orders", "shop-staging-customers"}, consul_services(site.node.http, token))
     check(site.call("PUT", "/v1/agent/service/register", {"Name": "shop-staging-orders"}, token).status == 403, "it registers instances")
@@ -220,5 +224,5 @@ def a_project_token_reads_only_its_own_services() -> None:
 if __name__ == "__main__":
     site = Site(1)
     with site.fleet:
-        sys.exit(run_cases([projects_are_separated_without_acls, projects_are_separated_although_the_anonymous_token_is_open,
+        sys.exit(run_cases([projects_are_separated_without_acls, projects_are_separated_although_acls_allow_everything,
                             a_project_token_reads_only_its_own_services]))
