@@ -159,7 +159,7 @@ enum err consul_session_check_use(const struct web_ask *request, struct bytes id
 struct session_list_writer {
     struct consul_read *read;
     struct consul_view *view;
-    bool omits_foreign; /* the caller did not give the ID, and sessions record their creators */
+    bool omits_foreign; /* a deployed service sees only the sessions that it has created */
 };
 
 static enum err write_listed_session(void *context, const struct lock_session *session)
@@ -201,7 +201,12 @@ static enum err write_session_by_id(struct session_list_writer *list)
         return ERR_NOT_FOUND;
     }
     TRY(lock_session_get(list->view->txn, &id, &session));
-    list->omits_foreign = false;
+    /* Services that share a lock read the session of its holder. */
+    const struct access_holder *who = web_caller(list->read->ask.http);
+    list->omits_foreign =
+        who != NULL &&
+        access_are_separated(who->member,
+                             access_find_member(access_members_known_to(who), session.service));
     return write_listed_session(list, &session);
 }
 
