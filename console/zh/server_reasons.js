@@ -52,6 +52,7 @@ export const reason = {
   'cannot measure {0:term}: {1:reason}': '无法检测{0}：{1}',
   '{0:reason}; cannot measure {1:term}: {2:reason}': '{0}；无法检测{1}：{2}',
   'a node is unreachable or does not report its requests': '有节点不可达或未上报请求数据',
+  'the project\'s services are not known yet': '项目的服务尚未就绪',
   'no crashes during the monitoring period; request metrics were unavailable': '观察期内没有崩溃，但缺少请求指标',
   'replaced by release {0}': '已被版本 {0} 取代',
   'release {0} was deployed before the monitoring period ended': '观察期结束前已部署版本 {0}',
