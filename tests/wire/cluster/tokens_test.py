@@ -19,7 +19,7 @@ from rig import check, run_cases, wait_until  # noqa: E402
 
 PROGRAM = pathlib.Path(sys.argv[1]).resolve()
 REMOTE = {"X-Forwarded-For": "192.0.2.1"}
-ADMIN = {"Policies": [{"Name": "global-management"}]}
+ADMIN: dict[str, object] = {"Policies": [{"Name": "global-management"}]}
 NATS, ZOOKEEPER, TLS = rig.free_ports(3)
 cluster = rig.Cluster(PROGRAM, start=False)
 secrets = {"root": ""}
@@ -64,8 +64,9 @@ def a_token_has_an_owner_and_a_creator() -> None:
     token = json.loads(flotilla("access", "token", "add", "--policy", "global-management", "--json"))
     check(token["Owner"] == f"ana@{socket.gethostname()}" and token["CreatedBy"].startswith("Root: Bootstrap"), token)
     path = f"/v1/acl/token/{token['AccessorID']}"
-    for body, owner in ({}, token["Owner"]), ({"Owner": "Bo", "CreatedBy": "nobody"}, "Bo"):
-        updated = call("PUT", path, {**ADMIN, "Description": "laptop", **body}, node=1)
+    updates: list[tuple[dict[str, object], str]] = [({}, token["Owner"]), ({"Owner": "Bo", "CreatedBy": "nobody"}, "Bo")]
+    for body, owner in updates:
+        updated = call("PUT", path, ADMIN | {"Description": "laptop"} | body, node=1)
         check((updated["Owner"], updated["CreatedBy"]) == (owner, token["CreatedBy"]), updated)
     clone = rig.ask(cluster.nodes[1].http, "PUT", f"{path}/clone", None, {"X-Consul-Token": token["SecretID"]}).json()
     check((clone["Owner"], clone["CreatedBy"]) == ("Bo", "Bo: laptop"), clone)
@@ -143,9 +144,9 @@ def a_private_api_reports_to_a_stranger_only_that_the_node_is_alive() -> None:
     for headers in {}, {**REMOTE, "X-Consul-Token": secrets["root"]}:
         check("cluster_id" in rig.ask(port, "GET", "/v1/flotilla/status", None, headers).text(), f"{headers} gets no status")
     secure = {"FLOTILLA_ADDR": f"https://127.0.0.1:{TLS}", "FLOTILLA_TLS_SERVERS": str(cluster.root / "ca.pem")}
-    flotilla("members", "ls", **secure)
+    flotilla("members", "ls", code=0, **secure)
     check("no token was sent" in flotilla("status", code=1, FLOTILLA_TOKEN="", **secure), "the command does not ask for a token")
-    flotilla("access", "init", "--secret-file", cluster.root / "secret", FLOTILLA_TOKEN="", **secure)
+    flotilla("access", "init", "--secret-file", cluster.root / "secret", code=0, FLOTILLA_TOKEN="", **secure)
 
 
 CASES = [a_token_has_an_owner_and_a_creator, the_audit_log_names_the_caller, every_protocol_records_a_use,
