@@ -266,7 +266,7 @@ def only_deployers_decide_where_a_secret_goes() -> None:
     version = site.ask("GET", "/v1/flotilla/gateway/versions").json()["version"]
     settings = 'gateway = "write" operator = "write" logs = "read"'
     writer, narrow = site.token(settings), site.token(settings + ' fleet = "write" service "billing" { policy = "deny" }')
-    for token in writer, narrow:
+    for token in writer, narrow, site.token(settings + ' fleet = "write" project "pay" { policy = "deny" }'):
         for output in (site.apply([signed_route(), signed_route(id="copy", match="/copy")], token, 1),
                        site.apply([signed_route(mirror="spy")], token, 1), site.apply([signed_route()], token, 1, upstream="127.0.0.1:1"),
                        site.ask("PUT", "/v1/flotilla/routes/pay", signed_route(to="spy"), token).text(),

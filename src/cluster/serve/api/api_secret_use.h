@@ -14,6 +14,7 @@ static inline bool api_may_use_secrets(const struct web_ask *request)
     const struct access_holder *caller = web_caller(request->http);
     return web_may_deploy(request) &&
            (caller == NULL || (!access_denies_any_name(caller, ACCESS_SERVICE) &&
+                               !access_denies_any_name(caller, ACCESS_PROJECT) &&
                                !access_denies_any_name(caller, ACCESS_HOST_USER)));
 }
 
