@@ -64,7 +64,7 @@ def overrides_merge_into_the_services() -> None:
 project: my_shop
 services:
   files: {run: a, scale: 2, env: [KEPT=1, Kept=2, GONE=3, 'RAW=${project}'], env_file: vars, tags: [x], offer: service to blog, after: mailer}
-  web: {run: b, scale: {min: 3, max: 9}, health: /ready}
+  web: {run: b, private_tmp: false, scale: {min: 3, max: 9}, health: /ready}
   mailer: {run: c}
 environments:
   "*": {env: {WHICH: any}}
@@ -84,6 +84,7 @@ environments:
     check((files["scale"]["min"], files["scale"]["max"], files["tags"]) == (2, 4, ["y"]) and not files.get("offer"), files)
     check((web["scale"]["max"], web["health"]["ready"]["get"], web["health"]["ready"]["every"]) == (1, "/ready", "7s"), web)
     check(web["env"] == {"WHICH": "pr-7 of my-shop-pr-7"}, web["env"])
+    check(files.get("private_tmp") and not web.get("private_tmp"), "an environment's processes share /tmp by default")
     check(here.resolve("qa")["services"]["mailer"]["env"] == {"WHICH": "any"}, "the shorter pattern is not used")
     check(here.resolve("production")["services"]["web"]["project"] == "my_shop", "production is a copy")
 

@@ -289,6 +289,18 @@ static enum err name_project(struct merge *m, const struct doc *services,
     return ERR_OK;
 }
 
+/* A process would otherwise find production's files in /tmp. */
+static void add_private_tmp(struct merge *m, struct doc *service)
+{
+    for (const struct doc *at = service->first; at != NULL; at = at->next) {
+        if (is_one_of(at->name->text, "private_tmp, image, build, static")) {
+            return;
+        }
+    }
+    m->editor.last = NULL;
+    doc_edit_add_field(&m->editor, service, "private_tmp", BYTES_LITERAL("true"));
+}
+
 static enum err convert_service(struct merge *m, const struct doc_environment *environment,
                                 struct doc *service)
 {
@@ -307,6 +319,7 @@ static enum err convert_service(struct merge *m, const struct doc_environment *e
     TRY(merge_service(m, service, find_entry(find_key(environment->block, "services"), name->text),
                       ""));
     service->name = name;
+    add_private_tmp(m, service);
     const struct doc *primary = doc_find(service, "sidecar_of");
     if (primary != NULL && find_entry(&environment->excluded, primary->text) != NULL) {
         return doc_reject_key(name, m->editor.note,
