@@ -101,6 +101,44 @@ def a_running_project_becomes_isolated_without_losing_anything() -> None:
     check(not service("cleanup")["isolated"], "the key has no effect")
 
 
+def an_environment_rejects_a_name_that_needs_could_not_use() -> None:
+    environment = "x" * 53
+    has(dry_run(isolated(f"shop-{environment}", JOB, environment=environment)), f'"service":"shop-{environment}-copy"')
+    has(dry_run(isolated(f"shop-{environment}", JOB, environment=environment, name="copy2")), "exceeds the limit of 63")
+    site.deploy("shop-qa-copy", JOB)
+    has(dry_run(isolated("shop-qa", JOB, environment="qa")), "another service has the name shop-qa-copy")
+
+
+def a_new_project_takes_no_name_that_a_service_uses() -> None:
+    site.run("secret", "set", "post/key", given="x")
+    site.deploy("invoices", {**JOB, "env": {"A": "secret:post/key"}, "needs": "subject:parcels.>"})
+    for project, thing in ("post", "secret:post/key"), ("parcels", "subject:parcels.>"):
+        has(dry_run(isolated(project, JOB)), f"the service invoices uses {thing}", f'offer: "{thing} to *"')
+        has(dry_run(isolated(project, JOB, offer=f"{thing} to *")), '"file"')
+
+
+def production_comes_back_while_an_environment_uses_its_offer() -> None:
+    production = isolated("crm", JOB, needs="key:flags/", offer="key:flags/:ro to crm-*")
+    site.deploy("sync", production)
+    site.deploy("sync", isolated("crm-qa", JOB, environment="qa", needs="key:flags/:ro"))
+    site.run("remove", "/sync", "--yes")
+    wait_until_gone("sync")
+    has(dry_run(production), '"file"')
+    for other in {"offer": []}, {"project": "erp"}:
+        has(dry_run({**production, **other}), "belongs to the project crm-qa")
+
+
+def services_are_adopted_first_and_then_isolated() -> None:
+    services = {"front": {**JOB, "needs": ["back", "queue:TASKS"]}, "back": {**JOB, "needs": "queue:TASKS"}}
+    site.deploy_file({"services": services})
+    has(site.deploy_file(isolated("desk", {"services": services}), "--adopt", "front,back"), "deploy again to isolate")
+    site.deploy_file(isolated("desk", {"services": services}))
+    check(service("front")["isolated"] and service("front")["needs"][0] == "back", service("front"))
+    site.deploy("late", {**JOB, "offer": "service to desk"})
+    site.deploy_file(isolated("desk", {"services": {"front": {**JOB, "needs": "late"}, "back": JOB, "late": JOB}}), "--adopt", "late")
+    check(service("front")["needs"] == ["late"], service("front"))
+
+
 def a_project_token_does_a_whole_deployment() -> None:
     context = site.export("--access", "deploy", "--project", "my_app", "--project", "shop-pr-*")["context"]
     (site.fleet.root / "files").mkdir()
@@ -135,13 +173,13 @@ def a_volume_keeps_its_owner_after_its_service() -> None:
 
 
 def a_project_token_takes_only_hosts_that_are_its_own() -> None:
-    site.deploy("fallback", {**SERVER, "project": "news", "route": "*.news.example/*"})
+    site.deploy("fallback", {**SERVER, "project": "news", "route": ["*.news.example/*", "*.localhost/*"]})
     site.run("route", "add", "--host", "api.example", "--service", "fallback")
     context = site.export("--access", "deploy", "--project", "news-*")["context"]
     preview = isolated("news-pr-www", SERVER)
     for environment, host in ("www", "www.news.example"), ("pr-www", "api.example"), ("pr-www", ""), ("pr-www", "*.example"):
         site.deploy("web", {**preview, "environment": environment, "route": f"{host}/*"}, context, 1)
-    site.deploy("web", {**preview, "environment": "pr-www", "route": ["pr-www.news.example/*", "unused.example/*"]}, context)
+    site.deploy("web", {**preview, "environment": "pr-www", "route": ["pr-www.news.example/*", "unused.example/*", "news-pr-www.localhost/*"]}, context)
 
 
 def a_rule_can_deny_a_project_or_the_stream_of_a_service() -> None:
@@ -160,7 +198,9 @@ def a_rule_can_deny_a_project_or_the_stream_of_a_service() -> None:
 
 
 CASES = [a_name_of_another_project_needs_its_offer, a_withdrawn_secret_is_not_renewed, an_environment_gets_its_own_names,
-         a_running_project_becomes_isolated_without_losing_anything, a_project_token_does_a_whole_deployment,
+         a_running_project_becomes_isolated_without_losing_anything, an_environment_rejects_a_name_that_needs_could_not_use,
+         a_new_project_takes_no_name_that_a_service_uses, production_comes_back_while_an_environment_uses_its_offer,
+         services_are_adopted_first_and_then_isolated, a_project_token_does_a_whole_deployment,
          a_volume_keeps_its_owner_after_its_service, a_project_token_takes_only_hosts_that_are_its_own,
          a_rule_can_deny_a_project_or_the_stream_of_a_service]
 

@@ -301,6 +301,32 @@ static int adopt_by_flag(struct deploy_command *d, const char *list)
     return CLIENT_OK;
 }
 
+/* A service that was adopted and isolated first would lose its connections to the others. */
+static void postpone_isolation(struct deploy_command *d)
+{
+    bool adopts = false;
+    for (size_t i = 0; i < d->count; i++) {
+        adopts = adopts || (d->services[i].is_chosen && d->services[i].adopts);
+    }
+    JSON_IN_FOREACH (service, json_object_get(d->deployed, "services")) {
+        if (bytes_eq_str(project_of(d), client_text(service, "project")) &&
+            cli_fleet_field_is_truthy(service, "isolated")) {
+            return;
+        }
+    }
+    if (!adopts || d->count == 1 || !d->services->manifest.isolated) {
+        return;
+    }
+    for (size_t i = 0; i < d->count; i++) {
+        d->services[i].manifest.isolated = false;
+        (void)json_object_del(d->services[i].json, "isolated");
+    }
+    (void)client_fail(&d->work->client, CLIENT_OK,
+                      "warning: %.*s is not isolated yet, so that its services reach each other "
+                      "while they are adopted; deploy again to isolate it",
+                      BYTES_PRINT(project_of(d)));
+}
+
 /* --adopt decides about all namesakes, except those that use the project's data. */
 static int choose_adoptions(struct deploy_command *d)
 {
@@ -514,7 +540,9 @@ int cli_deploy_prepare_project(struct deploy_command *d)
     CLIENT_TRY(reject_other_project_of_that_name(d));
     CLIENT_TRY(reject_other_application(d));
     CLIENT_TRY(reject_reference_to_omitted_service(d));
-    return choose_adoptions(d);
+    CLIENT_TRY(choose_adoptions(d));
+    postpone_isolation(d);
+    return CLIENT_OK;
 }
 
 int cli_deploy_find_idle_volume(const struct deploy_command *d, bool *ret_exists)

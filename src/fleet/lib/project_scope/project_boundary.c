@@ -109,13 +109,14 @@ static enum err add_hosts_of_gateway_route(void *context, const struct traffic_r
     return ERR_OK;
 }
 
-/* True for a host such as staging.example.com or api-shop-staging.example.com. */
+/* True for a host such as staging.example.com, api-staging.example.com or staging.localhost. */
 static bool host_has_word(struct bytes host, struct bytes word)
 {
     for (size_t at = 0; word.len > 0 && at + word.len < host.len; at++) {
+        const struct bytes domain = bytes_from(host, at + word.len + 1);
         if ((at == 0 || host.data[at - 1] == '.' || host.data[at - 1] == '-') &&
             bytes_has_prefix(bytes_from(host, at), word) && host.data[at + word.len] == '.' &&
-            bytes_find(bytes_from(host, at + word.len + 1), '.') < host.len - at - word.len - 1) {
+            (bytes_find(domain, '.') < domain.len || bytes_eq_str(domain, "localhost"))) {
             return true;
         }
     }
@@ -168,6 +169,23 @@ static bool was_accepted(const struct boundary *b, const struct project_claim *w
             wanted->kind == PROJECT_CLAIM_VOLUME);
 }
 
+static bool is_own_environment(const struct boundary *b, const struct manifest *other)
+{
+    return other->environment.len > 0 &&
+           bytes_eq(manifest_base_project(other),
+                    b->m->project.len > 0 ? b->m->project : b->m->name);
+}
+
+/* The deployed service owns a thing that it offers, if its project has the thing already, or if the
+ * other user is one of its environments. */
+static bool is_offered_to_user(const struct boundary *b, const struct project_claim *wanted,
+                               const struct project_claim *other, bool is_had)
+{
+    return (is_had || (!b->is_confined && is_own_environment(b, other->of))) &&
+           (project_claim_is_offered(wanted, b->m, other->of->project) ||
+            project_claim_is_offered(other, b->m, other->of->project));
+}
+
 static enum err check_other_users(const struct boundary *b, const struct project_claim *wanted)
 {
     const bool is_had = project_claims_find_own(&b->claims, wanted) != NULL;
@@ -179,8 +197,7 @@ static enum err check_other_users(const struct boundary *b, const struct project
         if (other->of == NULL && !is_had) {
             return reject_beyond_token(b, wanted);
         }
-        if (other->of != NULL &&
-            !(is_had && project_claim_is_offered(wanted, b->m, other->of->project))) {
+        if (other->of != NULL && !is_offered_to_user(b, wanted, other, is_had)) {
             return reject_claim_of(b, wanted, other->of);
         }
     }
@@ -260,6 +277,42 @@ static enum err check_callers(const struct boundary *b)
     return ERR_OK;
 }
 
+static bool is_offered_by_project(const struct boundary *b, const struct project_claim *used)
+{
+    PROJECT_CLAIMS_FOREACH (claim, &b->claims.own) {
+        if (project_claim_is_offered(used, claim->of, used->of->project) &&
+            !bytes_eq(claim->of->name, b->m->name)) {
+            return true;
+        }
+    }
+    return project_claim_is_offered(used, b->m, used->of->project);
+}
+
+/* A project's first isolated release takes the names that always belong to the project. A service
+ * that uses one of them could then neither be deployed again, nor get new versions of secrets. */
+static enum err check_users_of_own_names(const struct boundary *b)
+{
+    bool is_first = b->m->isolated;
+    PROJECT_CLAIMS_FOREACH (claim, &b->claims.own) {
+        is_first = is_first && !claim->of->isolated;
+    }
+    PROJECT_CLAIMS_FOREACH (claim, &b->claims.outside) {
+        if (!is_first || !project_claim_is_named_after(claim, b->m->project) ||
+            is_own_environment(b, claim->of) || is_offered_by_project(b, claim)) {
+            continue;
+        }
+        const char *word = project_claim_word(claim->kind);
+        const struct bytes project = claim->of->project;
+        return err_note_set(
+            b->note, ERR_CONFLICT,
+            "the service %.*s uses %s:%.*s, which would belong to this project: "
+            "rename the project, or add to each service: offer: \"%s:%.*s to %.*s\"",
+            BYTES_PRINT(claim->of->name), word, BYTES_PRINT(claim->name), word,
+            BYTES_PRINT(claim->name), BYTES_PRINT(project.len > 0 ? project : BYTES_LITERAL("*")));
+    }
+    return ERR_OK;
+}
+
 static enum err check_claims(struct boundary *b, const struct buf *wanted)
 {
     if (b->is_confined && b->m->route.count > 0) {
@@ -268,6 +321,7 @@ static enum err check_claims(struct boundary *b, const struct buf *wanted)
     PROJECT_CLAIMS_FOREACH (claim, wanted) {
         TRY(check_claim(b, claim));
     }
+    TRY(check_users_of_own_names(b));
     return check_callers(b);
 }
 

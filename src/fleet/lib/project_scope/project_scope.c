@@ -109,6 +109,28 @@ static bool is_qualified(const struct conversion *c, struct bytes name)
     return manifest_strip_project(c->manifest->project, name).len < name.len;
 }
 
+/* Under a shortened or numbered name, the project's other services could not name this one in
+ * `needs`. */
+static enum err check_qualified_name_is_free(const struct conversion *c)
+{
+    char text[QUALIFIED_MAX];
+    struct fleet_row row;
+    (void)snprintf(text, sizeof(text), "%.*s-%.*s", BYTES_PRINT(c->label),
+                   BYTES_PRINT(manifest_short_name(c->manifest)));
+    if (strlen(text) > MANIFEST_NAME_MAX) {
+        return err_note_set(c->note, ERR_BAD_INPUT,
+                            "the name %s exceeds the limit of %d characters: shorten the name of "
+                            "the environment, the project or the service",
+                            text, MANIFEST_NAME_MAX);
+    }
+    const enum err err = fleet_get_row(c->txn, FLEET_SERVICE, bytes_of_str(text), 0, &row);
+    return err == ERR_OK ? err_note_set(c->note, ERR_CONFLICT,
+                                        "another service has the name %s: rename the environment "
+                                        "or the service",
+                                        text)
+                         : err_ignore(err, ERR_NOT_FOUND);
+}
+
 static enum err choose_name(struct conversion *c, bool adopts)
 {
     TRY(fleet_each_row(c->txn, FLEET_SERVICE, BYTES_LITERAL(""), collect_member, c));
@@ -123,6 +145,7 @@ static enum err choose_name(struct conversion *c, bool adopts)
                                is_qualified(c, c->manifest->name);
     for (unsigned attempt = may_keep_name ? 0 : 1; c->name.len == 0; attempt++) {
         struct fleet_membership owner;
+        TRY(attempt == 1 && c->always_qualifies ? check_qualified_name_is_free(c) : ERR_OK);
         const struct bytes name =
             attempt == 0 ? c->manifest->name : format_qualified_name(c, attempt);
         const enum err err = fleet_get_membership(c->txn, name, &owner);
@@ -151,18 +174,17 @@ static bool is_in_same_file(const struct manifest *m, struct bytes name)
     return false;
 }
 
-/* True if an isolated project's service that is not deployed yet will be named PROJECT-NAME. A name
- * that is taken, and is not in the same file, stays for the boundary check. */
+/* True if a service that is not deployed yet is certain to be named PROJECT-NAME. A name that is
+ * taken, and is not in the same file, stays for the boundary check. */
 static bool will_be_qualified(const struct conversion *c, struct bytes name)
 {
     struct fleet_row row;
-    if (!c->manifest->isolated || is_qualified(c, name) || bytes_eq(name, c->label) ||
+    if (!c->always_qualifies || is_qualified(c, name) || bytes_eq(name, c->label) ||
         find_member(c, name).len > 0 || bytes_eq(name, manifest_short_name(c->manifest))) {
         return false;
     }
-    return fleet_get_row(c->txn, FLEET_SERVICE, name, 0, &row) == ERR_OK
-               ? is_in_same_file(c->manifest, name)
-               : c->always_qualifies;
+    return fleet_get_row(c->txn, FLEET_SERVICE, name, 0, &row) != ERR_OK ||
+           is_in_same_file(c->manifest, name);
 }
 
 static void write_registered_name(struct conversion *c, struct bytes entry, struct bytes name)
