@@ -124,18 +124,18 @@ def production_comes_back_while_an_environment_uses_its_offer() -> None:
     site.run("remove", "/sync", "--yes")
     wait_until_gone("sync")
     has(dry_run(production), '"file"')
-    for other in {"offer": []}, {"project": "erp"}:
-        has(dry_run({**production, **other}), "belongs to the project crm-qa")
+    for other in dict(production, offer=[]), dict(production, project="erp"):
+        has(dry_run(other), "belongs to the project crm-qa")
 
 
 def services_are_adopted_first_and_then_isolated() -> None:
-    services = {"front": {**JOB, "needs": ["back", "queue:TASKS"]}, "back": {**JOB, "needs": "queue:TASKS"}}
+    services = {"front": dict(JOB, needs=["back", "queue:TASKS"]), "back": dict(JOB, needs="queue:TASKS")}
     site.deploy_file({"services": services})
     has(site.deploy_file(isolated("desk", {"services": services}), "--adopt", "front,back"), "deploy again to isolate")
     site.deploy_file(isolated("desk", {"services": services}))
     check(service("front")["isolated"] and service("front")["needs"][0] == "back", service("front"))
     site.deploy("late", {**JOB, "offer": "service to desk"})
-    site.deploy_file(isolated("desk", {"services": {"front": {**JOB, "needs": "late"}, "back": JOB, "late": JOB}}), "--adopt", "late")
+    site.deploy_file(isolated("desk", {"services": {"front": dict(JOB, needs="late"), "back": JOB, "late": JOB}}), "--adopt", "late")
     check(service("front")["needs"] == ["late"], service("front"))
 
 
@@ -197,12 +197,19 @@ def a_rule_can_deny_a_project_or_the_stream_of_a_service() -> None:
         check(artifact not in site.ask(token, "GET", f"/v1/fleet/{path}").text(), f"{path} shows the hash of the files")
 
 
+def a_volume_keeps_its_owner_when_an_older_snapshot_is_restored() -> None:
+    site.run("snapshot", "save", "older.snap")
+    site.deploy("newer", isolated("docs", WORKER, volumes="data"))
+    site.run("snapshot", "restore", "older.snap", "--context", "site", "--yes")
+    has(site.run("volume", "ls", "--project", "docs"), "docs-data")
+
+
 CASES = [a_name_of_another_project_needs_its_offer, a_withdrawn_secret_is_not_renewed, an_environment_gets_its_own_names,
          a_running_project_becomes_isolated_without_losing_anything, an_environment_rejects_a_name_that_needs_could_not_use,
          a_new_project_takes_no_name_that_a_service_uses, production_comes_back_while_an_environment_uses_its_offer,
          services_are_adopted_first_and_then_isolated, a_project_token_does_a_whole_deployment,
          a_volume_keeps_its_owner_after_its_service, a_project_token_takes_only_hosts_that_are_its_own,
-         a_rule_can_deny_a_project_or_the_stream_of_a_service]
+         a_rule_can_deny_a_project_or_the_stream_of_a_service, a_volume_keeps_its_owner_when_an_older_snapshot_is_restored]
 
 if __name__ == "__main__":
     with SecuredNode(pathlib.Path(sys.argv[1]).resolve(), "zookeeper") as site:

@@ -355,11 +355,24 @@ static enum err keep_volume_on_restore(void *context, const struct fleet_row *li
     return err;
 }
 
+/* A volume that the snapshot lacks is kept, and so is its owner. */
+static enum err keep_owner_on_restore(void *context, const struct fleet_row *live)
+{
+    struct apply *staging = context;
+    struct fleet_row saved;
+    table_turn(staging->txn, true);
+    enum err err = fleet_get_row(staging->txn, FLEET_VOLUME, live->name, 0, &saved);
+    err = err == ERR_NOT_FOUND ? fleet_store_row(staging, live) : err;
+    table_turn(staging->txn, false);
+    return err;
+}
+
 enum err fleet_keep_volumes_on_restore(struct apply *a, bool spares_members)
 {
     struct apply staging = *a;
     (void)spares_members;
     staging.changes = NULL;
+    TRY(fleet_each_row(a->txn, FLEET_OWNER, BYTES_LITERAL(""), keep_owner_on_restore, &staging));
     return fleet_each_row(a->txn, FLEET_VOLUME, BYTES_LITERAL(""), keep_volume_on_restore,
                           &staging);
 }
