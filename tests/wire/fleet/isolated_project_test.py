@@ -147,7 +147,7 @@ def a_project_token_does_a_whole_deployment() -> None:
         "web": {**SERVER, "dir": "files", "needs": ["db", "queue:my-app_MAIL", "key:my-app/"], "route": "my-app.example.com/*", "env": {"A": "secret:a"}},
         "db": {**SERVER, "volumes": "first-data", "seed": {"first-data": "files"}}}}
     site.run("secret", "set", "my-app/a", context=context, given="own")
-    site.deploy_file(file, "--yes", context=context)
+    has(site.deploy_file(file, "--yes", context=context), "https://my-app.example.com", "certificate: unknown")
     has(site.run("exec", "my_app/db", "--", "sh", "-c", "cat $VOLUME_FIRST_DATA/row", context=context), "seeded")
     names = [row["name"] for row in json.loads(site.run("ps", "--json", context=context))["services"]]
     check(names == ["my-app-db", "my-app-web"] and service("my-app-web")["needs"][0] == "my-app-db", names)
@@ -212,7 +212,7 @@ CASES = [a_name_of_another_project_needs_its_offer, a_withdrawn_secret_is_not_re
          a_rule_can_deny_a_project_or_the_stream_of_a_service, a_volume_keeps_its_owner_when_an_older_snapshot_is_restored]
 
 if __name__ == "__main__":
-    with SecuredNode(pathlib.Path(sys.argv[1]).resolve(), "zookeeper") as site:
+    with SecuredNode(pathlib.Path(sys.argv[1]).resolve(), "zookeeper", "gateway_tls") as site:
         site.run("secret", "set", "shop/key", given="the first key")
         deploy_production()
         site.enable_acls()

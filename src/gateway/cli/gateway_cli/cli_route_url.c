@@ -37,6 +37,7 @@ void cli_route_urls_open(struct cli_route_urls *urls, const struct client *clien
         .client = client,
         .has_acme = directory.len > 0 || client_text(section, "email")[0] != '\0',
         .is_public_ca = directory.len == 0 || renewal_is_lets_encrypt(directory),
+        .is_unknown = gateway == NULL,
         .opened = loop_clock()};
     if (net_addr_parse(bytes_of_str(client_text(node, "gateway")), &urls->http) != ERR_OK) {
         urls->http.len = 0;
@@ -160,6 +161,11 @@ enum err cli_route_urls_describe(const struct cli_route_urls *urls, struct bytes
         return ERR_OK;
     }
     json_t *row = host.len > 0 && urls->https.len > 0 ? await_certificate(urls, host) : NULL;
+    if (row == NULL && urls->is_unknown && host.len > 0 && urls->https.len > 0) {
+        TRY(describe_url(urls, &urls->https, host, path, to));
+        return buf_printf(
+            to, "  certificate: unknown, because this token cannot read the gateway's settings\n");
+    }
     enum err err = describe_url(urls, row != NULL ? &urls->https : &urls->http, host, path, to);
     if (err == ERR_OK && row != NULL) {
         err = describe_certificate(row, to);

@@ -88,6 +88,7 @@ struct cli_route_urls {
     struct net_addr https;
     bool has_acme;
     bool is_public_ca;
+    bool is_unknown; /* the gateway's settings cannot be read, as with a project token */
     clk_ns opened;
 };
 
