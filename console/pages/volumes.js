@@ -15,6 +15,19 @@ const STATES = {
 const users = ({ services }) => (services.length === 0 ? h('span.muted', t`unused`)
   : services.map(({ name, enabled }) => h('div', link(name, 'releases', name), !enabled && [' ', badge('idle', t`stopped`)])));
 
+const VERIFICATIONS = { passed: ['ok', t`verified`], failed: ['bad', t`verification failed`], not_verified: ['warn', t`not verified`] };
+
+const lastBackup = ({ backup }) => {
+  if (!backup || backup.state === 'skipped') return backup && h('span.muted', t`no backup needed`);
+  if (!backup.time || backup.state === 'node_removed') return badge('warn', t`no backup`);
+  return [
+    h('div', ago(backup.time), ' ', h('span.muted', backup.where)),
+    backup.consistent ? badge('ok', t`consistent`) : badge('warn', t`may be inconsistent`),
+    backup.state === 'same_node' && [' ', badge('warn', t`no second copy`)],
+    backup.verification && [' ', badge(...VERIFICATIONS[backup.verification.result] ?? ['idle', backup.verification.result])],
+  ];
+};
+
 const backupAction = ({ name }) => ({
   title: t`Back up volume ${name}`, about: t`Run this command where you want to keep the archive. The command stops the volume’s services during the backup.`,
   command: ['volume', 'backup', name, `${name}.tar`, '--stop'],
@@ -29,7 +42,7 @@ const deleteAction = ({ name, service }) => ({
 export default function (page) {
   const source = page.watch('/v1/fleet/volumes?stale', { topics: ['fleet', 'cluster'] });
   return () => [
-    heading(t`Volumes`, { about: t`A volume is a directory on one node. Volumes are not replicated, and cluster backups do not contain their data.` }),
+    heading(t`Volumes`, { about: t`A volume is a directory on one node. Volumes are not replicated, so each one needs a backup.` }),
     card(null, show(source, ({ volumes, anonymous_volumes: anonymous = [] }) => table(page, {
       label: 'volumes', rows: [...volumes, ...anonymous], key: row => row.name, filter: row => [row.name, row.node, ...row.services.map(one => one.name)].join(' '),
       empty: empty(t`No volumes yet. To create a volume, add "volumes: [NAME]" to a service file and deploy it.`),
@@ -38,6 +51,7 @@ export default function (page) {
         { name: 'State', cell: row => badge(...STATES[row.state] ?? ['idle', row.state]), sort: row => row.state },
         { name: 'Node', cell: row => link(row.node || row.node_id, 'cluster', row.node_id), sort: row => row.node },
         { name: 'Services', cell: users },
+        { name: 'Last backup', cell: lastBackup, sort: row => row.backup?.time ?? '' },
         { name: 'Created', wide: true, cell: row => row.made && ago(row.made), sort: row => row.made ?? '' },
         { name: 'Actions', unnamed: true, class: 'actions', cell: row =>
           [actionButton(t`Back up`, backupAction(row), 'small'), actionButton(t`Delete`, deleteAction(row), 'small')] },

@@ -38,6 +38,10 @@ export const summary = {
   'A TLS certificate of {0:text} expires in {1:term}': '{0} 的 TLS 证书将在 {1} 后过期',
   'The last off-site backup has failed': '上一次异地备份失败',
   'The off-site backup is {0:term} overdue': '异地备份已逾期 {0}',
+  'Volume {0:text} has no recent backup': '数据卷 {0} 没有近期备份',
+  'The backup of volume {0:text} may be inconsistent': '数据卷 {0} 的备份可能不一致',
+  'Volume {0:text} has no second copy': '数据卷 {0} 没有第二份副本',
+  'Backups of volume {0:text} expire early': '数据卷 {0} 的备份提前过期',
   'The nightly backup of {0:text} is overdue': '{0} 的每晚备份已逾期',
   'Notifications of the {0:term} {1:text} are not delivered': '{0} {1} 的通知未送达',
   'Alerting rule {0:text} cannot be evaluated': '告警规则 {0} 无法评估',
@@ -133,6 +137,10 @@ export const cause = {
   'The certificate is in a file that "tls-certificate" names.': '该证书位于 tls-certificate 指定的文件中。',
   'The node\'s TLS listeners use the cluster\'s CA, but {0:reason}.': '该节点的 TLS 监听器使用集群 CA，但 {0}。',
   'No backup has succeeded since the scheduled time (last success: {0:term}).': '计划时间之后还没有成功的备份（上次成功：{0}）。',
+  'The loss of one disk would lose its data (last backup: {0:term}).': '一块磁盘损坏就会导致其数据丢失（上次备份：{0}）。',
+  'Its files changed while they were copied, so a database may not start from them.': '文件在复制期间发生了变化，数据库可能无法从这些文件启动。',
+  'The volume and its last backup are both on {0:text}.': '数据卷及其最近的备份都在 {0} 上。',
+  '{0:text} is short of disk space, so its older backups were deleted.': '{0} 的磁盘空间不足，较早的备份已被删除。',
   'flotilla-backup.service has not succeeded for {0:term}.': 'flotilla-backup.service 已有 {0} 没有成功。',
   'Affected rules: {0}. Their alerts do not resolve while their series are missing. The cause: {1:reason}.':
     '受影响的规则：{0}。序列缺失期间，其告警不会恢复。原因：{1}。',
@@ -209,6 +217,10 @@ export const step = {
   'Run "flotilla offsite status". The cluster tries again within an hour, or at once after "flotilla offsite schedule".':
     '运行“flotilla offsite status”。集群会在一小时内重试，运行“flotilla offsite schedule”可立即重试。',
   'Run "flotilla offsite status".': '运行“flotilla offsite status”。',
+  'Run "flotilla backups now", or set "backup.skip" in the service file.': '运行“flotilla backups now”，或在服务文件中设置 backup.skip。',
+  'Set "backup.dump" or "backup.prepare" in the service file.': '在服务文件中设置 backup.dump 或 backup.prepare。',
+  'Run "flotilla backups now" while another node is reachable.': '在其他节点可达时运行“flotilla backups now”。',
+  'Free disk space on that node, keep fewer backups, or schedule off-site backups.': '释放该节点的磁盘空间、减少保留的备份数量，或启用异地备份。',
   'Run "journalctl -u flotilla-backup" on that machine, fix the cause, and run "systemctl start flotilla-backup".':
     '在该机器上运行“journalctl -u flotilla-backup”，排除故障后运行“systemctl start flotilla-backup”。',
   'Run "flotilla {0:text}s test {1:text}", and correct the URL or repair the network.': '运行“flotilla {0}s test {1}”，然后修正 URL 或修复网络。',

@@ -40,7 +40,7 @@ REFUSED = """
     /v1/fleet/archives/* /v1/fleet/nodes/*
     /v1/flotilla/access /v1/flotilla/access/denials /v1/flotilla/ca/create /v1/flotilla/changes /v1/flotilla/groups /v1/flotilla/leader
     /v1/flotilla/level /v1/flotilla/members /v1/flotilla/members/* /v1/flotilla/offsite /v1/flotilla/sessions/* /v1/flotilla/settings
-    /v1/flotilla/settings/* /v1/flotilla/eureka/batch /v1/flotilla/znodes
+    /v1/flotilla/offsite/* /v1/flotilla/settings/* /v1/flotilla/eureka/batch /v1/flotilla/znodes
     /v1/flotilla/alerts /v1/flotilla/alerts/builtin/* /v1/flotilla/alerts/receivers/* /v1/flotilla/alerts/silences/* /v1/flotilla/alerts/test
     /v1/flotilla/rules /v1/flotilla/rules/* /api/v1/alerts /api/v1/rules /prometheus/api/v1/alerts /prometheus/api/v1/rules
     /v1/flotilla/anomalies /v1/flotilla/breakers /v1/flotilla/certificates /v1/flotilla/certificates/* /v1/flotilla/explain

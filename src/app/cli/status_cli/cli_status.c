@@ -5,7 +5,7 @@
  * a node that is gone is seen to be gone. Of that one the table tells its part and how far it
  * lags. Nobody keeps the table true without a leader: what it says then is marked or left out. */
 #include "cluster_cli/cluster_cli.h"
-#include "fleet_cli/fleet_cli.h"
+#include "fleet_cli/cli_volume.h"
 #include "gateway_cli/gateway_cli.h"
 #include "grid/grid.h"
 #include "mem/mem.h"
@@ -545,6 +545,9 @@ int cli_print_status(const struct cli_work *work, bool verbose)
     json_t *problems = cli_fleet_try_get(&work->client, "/v1/flotilla/problems");
     int code = work->options.json ? print_json(work, first, rows, problems)
                                   : print_rows(work, first, rows, problems, verbose);
+    if (code == CLIENT_OK && !work->options.json) {
+        cli_volume_print_backups(&work->client);
+    }
     if (problems == NULL) {
         client_explain_empty_list(&work->client);
     }

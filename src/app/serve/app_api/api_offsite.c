@@ -1,7 +1,14 @@
-/* Implements GET /v1/flotilla/offsite: the schedule of off-site backups and its last result. */
+/* Implements the API of backups.
+ *
+ *   GET /v1/flotilla/offsite                       the schedule and its last result
+ *   PUT /v1/flotilla/offsite/backup/VOLUME         records a volume's backup
+ *   PUT /v1/flotilla/offsite/verification/VOLUME   records the verification of one */
 #include "api/api_describe.h"
 #include "app_api/app_api.h"
 #include "backup_scheduler/backup_scheduler.h"
+#include "fleet/fleet_volume_backup.h"
+#include "json_in/json_in.h"
+#include "level/level.h"
 #include "mem/mem.h"
 #include "text/text.h"
 #include "web/web_owner.h"
@@ -48,6 +55,7 @@ static enum err render_offsite_backup_status(struct api_read *read, struct json_
     json_out_field_bool(out, "has_secret", node_config(web->node)->secret_file != NULL);
     json_out_field_bool(out, "secret_matches", web_has_cluster_secret(&read->ask));
     json_out_field_bool(out, "scheduled", err != ERR_NOT_FOUND);
+    json_out_field_bool(out, "was_scheduled", record.configured_ms != 0);
     write_schedule(out, schedule);
     json_decref(schedule);
     json_out_field_u64(out, "node_id", record.node);
@@ -63,4 +71,47 @@ static enum err render_offsite_backup_status(struct api_read *read, struct json_
 void api_get_offsite_backup_status(const struct web_ask *request)
 {
     api_read_render(request, render_offsite_backup_status);
+}
+
+static void propose_result(const struct web_ask *request, enum fleet_backup_result_kind kind,
+                           struct bytes volume, const json_t *body)
+{
+    struct fleet_backup_result result = {
+        .node = (uint32_t)json_integer_value(json_object_get(body, "node_id")),
+        .is_consistent = json_is_true(json_object_get(body, "consistent")),
+        .is_short_of_space = json_is_true(json_object_get(body, "short_of_space")),
+        .backup = json_in_text(json_object_get(body, "id")),
+        .result = json_in_text(json_object_get(body, "result")),
+        .detail =
+            json_in_text(json_object_get(body, kind == FLEET_BACKUP_TAKEN ? "where" : "detail"))};
+    struct buf command;
+    if (text_parse_utc(json_in_text(json_object_get(body, "time")), &result.time_ms) != ERR_OK) {
+        web_refuse(request->frontend, request->http, ERR_BAD_INPUT,
+                   "expected a JSON object with the field \"time\" in RFC 3339 format");
+        return;
+    }
+    buf_init(&command, FLEET_BACKUP_COMMAND_MAX);
+    const enum err err = fleet_backup_result_encode(kind, volume, &result, &command);
+    web_propose(request, SETTING_CMD_PUT, err, &command);
+    buf_done(&command);
+}
+
+void api_put_volume_backup_result(const struct web_ask *request)
+{
+    const size_t slash = bytes_find(request->rest, '/');
+    const struct bytes kind = bytes_of(request->rest.data, slash);
+    const bool is_backup = bytes_eq_str(kind, "backup");
+    struct err_note note = {{0}};
+    json_t *body = NULL;
+    if (slash + 1 >= request->rest.len || (!is_backup && !bytes_eq_str(kind, "verification"))) {
+        web_refuse_path(request->frontend, request->http);
+    } else if (node_level(request->frontend->web->node) < LEVEL_FIFTH) {
+        web_refuse(request->frontend, request->http, ERR_UNSUPPORTED, WEB_NOT_YET);
+    } else if (json_in_parse(request->http->body, 2, &body, &note) != ERR_OK) {
+        web_refuse(request->frontend, request->http, ERR_BAD_INPUT, "%s", note.text);
+    } else {
+        propose_result(request, is_backup ? FLEET_BACKUP_TAKEN : FLEET_BACKUP_VERIFIED,
+                       bytes_from(request->rest, slash + 1), body);
+    }
+    json_decref(body);
 }

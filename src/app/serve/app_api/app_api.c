@@ -35,6 +35,7 @@ static const struct web_route ROUTES[] = {
     {"/v1/flotilla/problems", WEB_GET, ACCESS_OPERATOR, WEB_LISTS, api_problems},
     {"/v1/flotilla/changes", WEB_GET, ACCESS_OPERATOR, WEB_READS, api_get_change_history},
     {"/v1/flotilla/offsite", WEB_GET, ACCESS_OPERATOR, WEB_READS, api_get_offsite_backup_status},
+    {"/v1/flotilla/offsite/*", WEB_PUT, ACCESS_FLEET, WEB_WRITES, api_put_volume_backup_result},
     {"/v1/flotilla/client", WEB_GET, ACCESS_OPERATOR, WEB_OPEN, api_get_static_client},
     {"/v1/flotilla/client/*", WEB_GET | WEB_PUBLIC, ACCESS_OPERATOR, WEB_OPEN,
      api_get_static_client},

@@ -32,6 +32,7 @@ void api_status(const struct web_ask *ask);
 void api_problems(const struct web_ask *request);
 void api_get_change_history(const struct web_ask *request);
 void api_get_offsite_backup_status(const struct web_ask *request);
+void api_put_volume_backup_result(const struct web_ask *request);
 void api_get_static_client(const struct web_ask *web);
 void api_long_poll_changed_topics(const struct web_ask *request);
 void api_relay_to_nats(const struct web_ask *request);

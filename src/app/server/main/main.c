@@ -1,5 +1,6 @@
-/* Starts the spawner, the monitor, the shutdown of services, a static site's file server, or a
- * command (cli/cli.h). */
+/* Starts the spawner, the monitor, the shutdown of services, a static site's file server, a
+ * helper of backups, or a command (cli/cli.h). */
+#include "backups_cli/backups_cli.h"
 #include "cleanup/orphans.h"
 #include "cleanup/shutdown.h"
 #include "cli/cli.h"
@@ -17,6 +18,7 @@ int main(int argc, char **argv)
     orphans_monitor_main(argc, argv);
     shutdown_main(argc, argv);
     static_server_main(argc, argv);
+    backups_helper_main(argc, argv);
     rlimits_require_stack();
     build_version_set_commit(MAIN_COMMIT);
     return cli_main(argc, argv);

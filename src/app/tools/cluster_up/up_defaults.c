@@ -5,6 +5,7 @@
 #include "context/context.h"
 #include "crc/crc32c.h"
 #include "json_in/json_in.h"
+#include "level/level.h"
 #include "offsite/offsite.h"
 
 #include <inttypes.h>
@@ -208,6 +209,29 @@ static int set_offsite_backups(struct up *up, const json_t *status)
                  UP_NO_INPUT);
 }
 
+/* An operator who has removed the schedule keeps it off. */
+static int set_copies_on_nodes(struct up *up, const json_t *status)
+{
+    const json_t *cluster = up->first->status;
+    if (up_is_true(status, "was_scheduled") ||
+        client_number(json_object_get(cluster, "level"), "level") < LEVEL_FIFTH) {
+        up_print("Warning: volumes have no backup. Add --backup for off-site backups, or run "
+                 "flotilla backups schedule at feature version 5.");
+        return CLIENT_OK;
+    }
+    up_print(json_array_size(json_object_get(cluster, "members")) > 1
+                 ? "Scheduling nightly copies of each volume to another machine. Add --backup for "
+                   "off-site backups."
+                 : "Scheduling nightly backups of the volumes. A single machine has no second "
+                   "copy: add a machine, or --backup for off-site backups.");
+    if (!up_try(up, up->first, UP_FLOTILLA(up, "backups", "schedule"), UP_NO_INPUT)) {
+        up_print(
+            "  Warning: volumes have no backup. Try again with flotilla backups schedule.\n  %s",
+            up_errors(up, up->first));
+    }
+    return CLIENT_OK;
+}
+
 static int set_backups(struct up *up)
 {
     json_t *status = NULL;
@@ -219,11 +243,15 @@ static int set_backups(struct up *up)
     CLIENT_TRY(up_query(up, "read the backup schedule",
                         UP_FLOTILLA(up, "offsite", "status", "--json"), &status));
     if (up->options.backup == NULL && !up_is_true(status, "scheduled")) {
-        up_print("Nightly backups stay on the machines, in /var/backups/flotilla. Add --backup for "
-                 "off-site backups.");
+        return set_copies_on_nodes(up, status);
     }
     if (up->options.backup == NULL || up_has(status, "repository", up->options.backup)) {
         return CLIENT_OK;
+    }
+    if (up_has(status, "repository", BACKUP_CLUSTER_LOCATION)) {
+        up_print("The off-site repository replaces the copies on the machines. Those are removed "
+                 "when it has a complete backup.");
+        return set_offsite_backups(up, status);
     }
     const char *present =
         up_format(up, "the backup repository %s", client_text(status, "repository"));

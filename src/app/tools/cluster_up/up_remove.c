@@ -126,9 +126,42 @@ static int check_volumes(struct up *up, struct up_removal *removal, bool may_mov
     return up_fail(up, NULL,
                    "%s has the only copy of these volumes: %s\n%s, or add --abandon-data.",
                    name_of(removal), lost,
-                   !is_alive ? "Start that node, restore them with flotilla offsite restore-volume"
+                   !is_alive ? "Start that node, restore them with flotilla backups restore"
                    : named[0] != '\0' ? "Move them with flotilla volume move VOLUME NODE"
                                       : "Copy them into named volumes (docs/guides/volumes.md)");
+}
+
+/* A volume that can be read gets a new copy soon. Of any other volume, only the backup is
+ * left. */
+static int check_stored_backups(struct up *up, const struct up_removal *removal)
+{
+    json_t *response = NULL;
+    const char *readable = "";
+    const char *lost = "";
+    const uint64_t id = client_number(removal->member, "id");
+    CLIENT_TRY(up_query(up, "list the volumes",
+                        SSH_ARGS("api_body", "/v1/fleet/volumes", up->token), &response));
+    JSON_IN_FOREACH (volume, json_object_get(response, "volumes")) {
+        if (client_number(json_object_get(volume, "backup"), "node_id") == id) {
+            const char **names = up_has(volume, "state", "ready") ? &readable : &lost;
+            *names = up_list_add(up, *names, client_text(volume, "name"));
+        }
+    }
+    if (lost[0] != '\0' && !up->options.abandon_data) {
+        return up_fail(up, NULL,
+                       "%s has the only backup of these volumes, which are unavailable: %s\n"
+                       "Restore them with flotilla backups restore, or add --abandon-data.",
+                       name_of(removal), lost);
+    }
+    if (lost[0] != '\0') {
+        readable = up_list_add(up, readable, lost);
+    }
+    if (readable[0] != '\0') {
+        up_print("Warning: the cluster loses the backups on %s, of these volumes: %s. Afterwards, "
+                 "run flotilla backups now.",
+                 name_of(removal), readable);
+    }
+    return CLIENT_OK;
 }
 
 static const char *messages_obstacle(struct up *up, const json_t *status)
@@ -185,6 +218,7 @@ static int check_member(struct up *up, struct up_removal *removal)
     }
     CLIENT_TRY(check_quorum(up, removal));
     CLIENT_TRY(check_data_groups(up, removal));
+    CLIENT_TRY(check_stored_backups(up, removal));
     if (removal->replacement != NULL) {
         CLIENT_TRY(read_labels(up, removal));
     }

@@ -656,7 +656,9 @@ static void check_backups(struct findings_builder *j)
         set_advice(j, "run flotilla backup %s as root on this machine, and check its warnings",
                    backups->path);
     } else {
-        add_finding(j, DOCTOR_OK, "backup_fresh", "the latest backup in %s is %llu h old",
+        add_finding(j, DOCTOR_OK, "backup_fresh",
+                    "the latest backup in %s is %llu h old; it has no volumes (see flotilla "
+                    "backups status)",
                     backups->path, (unsigned long long)(backups->age_s / HOUR_S));
     }
 }

@@ -23,15 +23,15 @@
 
 /* The files and directories of a node, other than its identity, write-ahead log and locks. See
  * docs/internals/disk-format.md, "Data directory". */
-static const char *const NODE_FILES[] = {"claims",        "state",       "state.ahead",
-                                         "snapshots",     "blocks",      "logs",
-                                         "artifacts",     "releases",    "shims",
-                                         "fleet.key",     "peers",       "commit",
-                                         "soft",          "changes",     "founding",
-                                         "doors",         "dns-token",   "upgrade.sock",
-                                         "clock",         "predecessor", "shared-user-releases",
-                                         "offsite.token", "isolation",   "exposed-secret",
-                                         "spawner.sock"};
+static const char *const NODE_FILES[] = {"claims",        "state",        "state.ahead",
+                                         "snapshots",     "blocks",       "logs",
+                                         "artifacts",     "releases",     "shims",
+                                         "fleet.key",     "peers",        "commit",
+                                         "soft",          "changes",      "founding",
+                                         "doors",         "dns-token",    "upgrade.sock",
+                                         "clock",         "predecessor",  "shared-user-releases",
+                                         "offsite.token", "isolation",    "exposed-secret",
+                                         "spawner.sock",  "backup-copies"};
 
 static bool exists_in_dir(int dir, const char *name)
 {

@@ -8,8 +8,8 @@
     }
 #define VERB_ACTION(...) CLI_ACTION_RUN_BY(backups_run_action, __VA_ARGS__)
 
-VERB(run_list, offsite_list_backups)
-VERB(run_now, offsite_backup)
+VERB(run_list, backups_list)
+VERB(run_now, offsite_back_up_to_location)
 VERB(run_schedule, offsite_set_schedule)
 
 VERB(run_verify, offsite_verify_backup)
@@ -34,6 +34,7 @@ VERB(run_restore, offsite_restore_volumes)
 
 static const struct flag FLAGS_STATUS[] = {CLI_FLAGS_COMMON};
 static const struct flag FLAGS_PLAIN[] = {FLAGS_VERB};
+static const struct flag FLAGS_UNSCHEDULE[] = {CLI_FLAG_YES, FLAG_CONNECTION};
 static const struct flag FLAGS_SCHEDULE[] = {
     {"cron", FLAG_TEXT, "SCHEDULE", "Times of the backups, in UTC (at first \"" OFFSITE_SCHEDULE_DEFAULT "\")", AT(schedule)},
     {"keep", FLAG_NUMBER, "N", "Number of complete backups to keep (at first 14, or as many as exist)", AT(keep)},
@@ -49,7 +50,7 @@ static const struct flag FLAGS_RESTORE[] = {
 static const struct cli_command COMMANDS[] = {
     {"backups status", "", "Show the schedule, and the last good backup of each volume", "",
      "  flotilla backups status\n",
-     FLAGS_OF(FLAGS_STATUS), CLI_ACTION(offsite_show_status, 0, 0)},
+     FLAGS_OF(FLAGS_STATUS), CLI_ACTION(backups_show_status, 0, 0)},
     {"backups list", "", "List the backups", "",
      "  flotilla backups list\n",
      FLAGS_OF(FLAGS_PLAIN), VERB_ACTION(run_list, 0, 0)},
@@ -57,10 +58,15 @@ static const struct cli_command COMMANDS[] = {
      "If a volume cannot be read, the backup keeps that volume's previous data, and the exit code is 1.\n",
      "  flotilla backups now\n",
      FLAGS_OF(FLAGS_PLAIN), VERB_ACTION(run_now, 0, 0)},
-    {"backups schedule", "", "Turn on scheduled backups, or change their settings",
-     "Settings without a flag keep their values. The cluster takes a backup at once.\n",
+    {"backups schedule", "[cluster:]", "Turn on scheduled backups, or change their settings",
+     "With --key, backups go to that off-site repository. With cluster:, or if nothing is scheduled,\n"
+     "each volume is copied to another node. Settings without a flag keep their values.\n",
+     "  flotilla backups schedule --key backup.key\n"
      "  flotilla backups schedule --cron @hourly --keep 72\n",
-     FLAGS_OF(FLAGS_SCHEDULE), VERB_ACTION(run_schedule, 0, 0)},
+     FLAGS_OF(FLAGS_SCHEDULE), VERB_ACTION(run_schedule, 0, 1)},
+    {"backups unschedule", "", "Stop the scheduled backups, and keep those that exist", "",
+     "  flotilla backups unschedule\n",
+     FLAGS_OF(FLAGS_UNSCHEDULE), CLI_PRIVILEGED_ACTION(offsite_unschedule, 0, 0)},
 
     {"backups verify", "", "Download and verify a backup", "",
      "  flotilla backups verify\n",

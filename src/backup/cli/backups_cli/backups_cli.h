@@ -17,4 +17,25 @@ int backups_run_action(const struct cli_call *call);
  * machine. */
 int backups_run_verb(const struct cli_work *work, int (*body)(struct offsite_command_context *o));
 
+/* The word of a request which says that the caller's terminal can answer questions. */
+#define BACKUPS_TERMINAL "terminal"
+
+enum {
+    BACKUPS_NO_RESTIC_EXIT = 127 /* the node has not started the verb */
+};
+
+/* Returns the flag that `word`, such as "--keep=3", names, or NULL. */
+const struct flag *backups_find_flag(const struct cli_command *command, const char *word);
+/* True for a flag that names a file or a node to connect to. Such flags never reach a node. */
+bool backups_is_local_flag(const struct flag *flag);
+
+/* Runs a helper process (backup_record.h) and exits, if the arguments ask for one. */
+void backups_helper_main(int argc, char **argv);
+/* The helper for BACKUP_COPIES_TUNNEL. `argv` is the data directory, the disk's reserve in bytes,
+ * and the tunnel's words. It writes nothing to standard error, which is the tunnel too. */
+int backups_serve_copies(int argc, char **argv);
+
+int backups_show_status(const struct cli_work *work);
+int backups_list(struct offsite_command_context *o);
+
 #endif

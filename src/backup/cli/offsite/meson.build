@@ -3,6 +3,7 @@ cli_sources += files(
   'offsite_archive.c',
   'offsite_backup.c',
   'offsite_dump.c',
+  'offsite_copies.c',
   'offsite_process.c',
   'offsite_repository.c',
   'offsite_restic.c',

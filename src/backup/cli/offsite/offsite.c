@@ -11,7 +11,7 @@
 #include <stdlib.h>
 #include <unistd.h>
 
-#define SCHEDULE_TARGET "/v1/fleet/secrets/" SECRET_STORE_BACKUP_PATH
+#define SCHEDULE_TARGET OFFSITE_SECRETS SECRET_STORE_BACKUP_PATH
 
 static int prepare_and_run(struct offsite_command_context *o, const char *path,
                            int (*body)(struct offsite_command_context *o))
@@ -28,6 +28,16 @@ static int prepare_and_run(struct offsite_command_context *o, const char *path,
     if (body != offsite_init_repository) {
         CLIENT_TRY(offsite_load_repository_file(o, path));
         CLIENT_TRY(offsite_write_ssh_files(o));
+    }
+    if (offsite_is_cluster_location(o) && body != offsite_set_schedule &&
+        body != offsite_init_repository && client_text(o->node, "copies_password")[0] == '\0') {
+        return client_next(client_fail(o->client, CLIENT_FAILED, "no backups are scheduled"),
+                           "run flotilla backups schedule, or pass --key FILE");
+    }
+    struct offsite_options *options = o->work->own;
+    const char *secret = json_string_value(json_object_get(o->node, "secret_file"));
+    if (options->cluster_secret == NULL) {
+        options->cluster_secret = secret != NULL ? secret : options->common.secret_file;
     }
     return body(o);
 }
@@ -73,6 +83,13 @@ int offsite_put_schedule(struct offsite_command_context *o, json_t *settings)
     (void)json_object_set_new(value, "time", json_string(offsite_format_current_time(o)));
     CLIENT_TRY(client_do(o->client, HTTP1_METHOD_PUT, BYTES_LITERAL(SCHEDULE_TARGET),
                          offsite_json_text(o, value)));
+    if (offsite_is_cluster_location(o)) {
+        offsite_print(
+            "The cluster copies each volume to another node now, and then on the schedule "
+            "\"%s\" (UTC). It keeps %u backups. See flotilla backups status.",
+            client_text(value, "schedule"), cli_fleet_uint_field(value, "keep"));
+        return CLIENT_OK;
+    }
     offsite_print("The cluster takes a backup now, and then on the schedule \"%s\" (UTC). It keeps "
                   "%u backups. See flotilla offsite status.",
                   client_text(value, "schedule"), cli_fleet_uint_field(value, "keep"));
@@ -127,9 +144,28 @@ static void warn_of_weaker_schedule(const struct offsite_command_context *o, con
                           "the kept backups cover",
                           schedule);
     }
-    if (repository[0] != '\0' && strcmp(repository, location) != 0) {
+    if (strcmp(repository, BACKUP_CLUSTER_LOCATION) == 0 && !offsite_is_cluster_location(o)) {
+        offsite_print("The off-site repository replaces the copies on the nodes. Those are removed "
+                      "when it has a complete backup.");
+    } else if (repository[0] != '\0' && strcmp(repository, location) != 0) {
         (void)client_fail(o->client, CLIENT_OK, "warning: backups no longer go to %s", repository);
     }
+}
+
+/* The password is a secret of its own, so that the copies outlast a change of the schedule. */
+static int use_cluster_location(struct offsite_command_context *o)
+{
+    if (o->node == NULL || (o->arg_count > 0 && strcmp(o->args[0], BACKUP_CLUSTER_LOCATION) != 0)) {
+        return cli_usage(o->work->call, "specify either the location " BACKUP_CLUSTER_LOCATION
+                                        " or --key with the file of an off-site repository");
+    }
+    o->repository =
+        offsite_keep_json_until_exit(o, json_pack("{s:s}", "repository", BACKUP_CLUSTER_LOCATION));
+    return client_text(o->node, "copies_password")[0] != '\0'
+               ? CLIENT_OK
+               : client_do(o->client, HTTP1_METHOD_PUT,
+                           BYTES_LITERAL(OFFSITE_SECRETS SECRET_STORE_COPIES_PATH),
+                           bytes_of_str(offsite_new_password(o)));
 }
 
 /* Settings without a flag keep their values. */
@@ -146,7 +182,9 @@ int offsite_set_schedule(struct offsite_command_context *o)
     CLIENT_TRY(offsite_require_remote(o));
     /* A node without this route would store the credentials as an ordinary secret. */
     CLIENT_TRY(offsite_api_get_json(o, OFFSITE_STATUS, &status));
-    CLIENT_TRY(offsite_list_snapshots_by_tag(o, OFFSITE_TAG, &backups));
+    CLIENT_TRY(o->arg_count > 0 || offsite_is_cluster_location(o)
+                   ? use_cluster_location(o)
+                   : offsite_list_snapshots_by_tag(o, OFFSITE_TAG, &backups));
     if (schedule == NULL) {
         schedule = client_text(status, "schedule");
     }
@@ -167,14 +205,14 @@ int offsite_set_schedule(struct offsite_command_context *o)
 
 int offsite_unschedule(const struct cli_work *work)
 {
-    CLIENT_TRY(cli_confirm(work, "Stop taking off-site backups?"));
+    CLIENT_TRY(cli_confirm(work, "Stop taking scheduled backups?"));
     CLIENT_TRY(client_do(&work->client, HTTP1_METHOD_DELETE, BYTES_LITERAL(SCHEDULE_TARGET),
                          bytes_of(NULL, 0)));
     cli_report_removal(work, "Removed the schedule. The repository keeps its backups.");
     return CLIENT_OK;
 }
 
-static int print_status(const struct cli_work *work, const json_t *status)
+int offsite_print_status(const struct cli_work *work, const json_t *status)
 {
     const char *succeeded = client_text(status, "succeeded");
     char age[TEXT_DURATION_MAX];
@@ -208,7 +246,7 @@ static int print_status(const struct cli_work *work, const json_t *status)
 
 int offsite_show_status(const struct cli_work *work)
 {
-    return cli_show(work, OFFSITE_STATUS, NULL, print_status);
+    return cli_show(work, OFFSITE_STATUS, NULL, offsite_print_status);
 }
 
 /* ---- listing and verifying ------------------------------------------------------------------- */
@@ -235,7 +273,7 @@ int offsite_verify_backup(struct offsite_command_context *o)
     json_t *index = NULL;
     const char *state = NULL;
     const char *id = NULL;
-    CLIENT_TRY(offsite_choose_backup(o, NULL, &id));
+    CLIENT_TRY(offsite_select_backup(o, NULL, NULL, 0, &id));
     CLIENT_TRY(offsite_read_backup_index(o, id, &index));
     CLIENT_TRY(offsite_download_cluster_state(o, index, &state));
     struct offsite_child_process_spec child =

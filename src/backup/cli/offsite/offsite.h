@@ -38,12 +38,15 @@
 
 #define OFFSITE_STATUS           "/v1/flotilla/offsite"
 #define OFFSITE_MEMBERS          "/v1/flotilla/members"
+#define OFFSITE_SECRETS          "/v1/fleet/secrets/"
 #define OFFSITE_TAG              "flotilla"
 #define OFFSITE_PART_TAG         "flotilla-part"
 #define OFFSITE_SCHEDULE_DEFAULT "0 3 * * *"
 #define OFFSITE_PART_PATH        "/data"
 /* Main snapshots are ordered by the number after this tag, because a clock may have been wrong. */
 #define OFFSITE_SEQUENCE_TAG "sequence:"
+/* A main snapshot has this tag for each of its volumes, except in older backups. */
+#define OFFSITE_VOLUME_TAG "volume:"
 /* The prefix of the temporary service that loads a dump. */
 #define OFFSITE_LOADER "restoring-"
 /* A NULL-terminated list of arguments. */
@@ -88,7 +91,10 @@ struct offsite_command_context {
     /* the positional arguments, without the repository file of a `flotilla offsite` command */
     const char *const *args;
     size_t arg_count;
-    json_t *repository;     /* the contents of the repository file */
+    json_t *repository; /* the contents of the repository file */
+    json_t *node; /* see struct backup_variables; NULL unless a node has started this command */
+    const json_t
+        *volume_names;      /* an object of the volumes that offsite_backup stores; NULL for all */
     const char *cluster_id; /* of the cluster that is being backed up */
     /* an array of everything that offsite_keep_json_until_exit was given */
     json_t *owned;
@@ -171,7 +177,36 @@ struct offsite_child_process_spec offsite_restic_child_spec(struct offsite_comma
                                                             const char *const *args);
 /* Writes the files that ssh needs into the private directory. */
 int offsite_write_ssh_files(struct offsite_command_context *o);
+const char *offsite_new_password(struct offsite_command_context *o);
 int offsite_init_repository(struct offsite_command_context *o);
+
+/* ---- offsite_copies.c ------------------------------------------------------------------------ */
+
+/* With the location "cluster:", restic can run only after offsite_select_backup, or within
+ * offsite_for_each_repository. Both also work with any other location. */
+bool offsite_is_cluster_location(const struct offsite_command_context *o);
+/* Returns the node or the location of the repository, for messages. */
+const char *offsite_where(struct offsite_command_context *o);
+const char *offsite_copies_sftp_option(struct offsite_command_context *o);
+
+typedef int offsite_repository_fn(struct offsite_command_context *o, void *context);
+/* Calls `visit` for the off-site repository and for that of each reachable node, each with its own
+ * context and private directory. Continues after a failure, and returns the first one. */
+int offsite_for_each_repository(struct offsite_command_context *o, offsite_repository_fn *visit,
+                                void *context);
+/* Like offsite_choose_backup, but among all repositories, and makes `o` use the chosen one. Without
+ * --backup, the result has the newest data of all `count` volumes. `count` may be 0. */
+int offsite_select_backup(struct offsite_command_context *o, const char *own_cluster,
+                          const char *const *volumes, size_t count, const char **ret_id);
+/* Runs offsite_backup for the off-site repository, or for each node's repository. */
+int offsite_back_up_to_location(struct offsite_command_context *o);
+
+/* These two update the volumes' records (fleet_volume_backup.h), and only warn of a failure. The
+ * first records each part of `index` that is not from an earlier backup. */
+void offsite_record_backup(struct offsite_command_context *o, const json_t *index, const char *id);
+/* `result` is "passed", "failed" or "not_verified". `detail` says why, and may be "". */
+void offsite_record_verification(struct offsite_command_context *o, const char *volume,
+                                 const char *id, const char *result, const char *detail);
 
 /* ---- offsite_restic.c ------------------------------------------------------------------------ */
 
@@ -310,6 +345,7 @@ int offsite_set_schedule(struct offsite_command_context *o);
 int offsite_list_backups(struct offsite_command_context *o);
 int offsite_verify_backup(struct offsite_command_context *o);
 int offsite_unschedule(const struct cli_work *work);
+int offsite_print_status(const struct cli_work *work, const json_t *status);
 int offsite_show_status(const struct cli_work *work);
 /* Stores the repository, with the fields of `settings`, as the cluster's schedule. */
 int offsite_put_schedule(struct offsite_command_context *o, json_t *settings);

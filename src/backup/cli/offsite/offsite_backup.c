@@ -332,6 +332,9 @@ static int back_up_volumes(struct backup_run *run, const json_t *volumes)
             continue;
         }
         const char *name = client_text(listed, "name");
+        if (o->volume_names != NULL && json_object_get(o->volume_names, name) == NULL) {
+            continue;
+        }
         json_t *current = NULL;
         CLIENT_TRY(offsite_api_get_json(o, CLI_VOLUMES, &current));
         const json_t *volume = cli_volume_find(current, name);
@@ -450,6 +453,11 @@ static int store_main_snapshot(struct backup_run *run, const char **ret_id)
                                        run->failed[0] != '\0' ? ",incomplete" : "");
     tags = add_part_tags(o, tags, json_object_get(run->index, "volumes"));
     tags = add_part_tags(o, tags, json_object_get(run->index, "logs"));
+    json_t *volumes = json_object_get(run->index, "volumes");
+    for (void *at = json_object_iter(volumes); at != NULL;
+         at = json_object_iter_next(volumes, at)) {
+        tags = offsite_sprintf(o, "%s," OFFSITE_VOLUME_TAG "%s", tags, json_object_iter_key(at));
+    }
     json_t *backups = NULL;
     CLIENT_TRY(offsite_list_snapshots_by_tag(o, OFFSITE_TAG, &backups));
     tags = offsite_sprintf(o, "%s," OFFSITE_SEQUENCE_TAG "%llu", tags,
@@ -513,6 +521,7 @@ static int take_backup(struct backup_run *run)
         back_up_logs_of_all_nodes(run, members);
     }
     CLIENT_TRY(store_main_snapshot(run, &id));
+    offsite_record_backup(o, run->index, id);
     if (run->failed[0] != '\0') {
         (void)offsite_delete_old_backups(o, run->index, id);
         return client_fail(o->client, CLIENT_FAILED,

@@ -214,6 +214,19 @@ int offsite_load_repository_file(struct offsite_command_context *o, const char *
                            path != NULL ? path : BACKUP_SCHEDULE_VARIABLE);
     }
     (void)unsetenv(BACKUP_SCHEDULE_VARIABLE);
+    if (path == NULL) {
+        o->node =
+            offsite_keep_json_until_exit(o, json_copy(json_object_get(o->repository, "node")));
+        (void)json_object_del(o->repository, "node");
+        /* Without a schedule, the nodes may still have copies. */
+        if (json_object_get(o->repository, "repository") == NULL) {
+            (void)json_object_set_new(o->repository, "repository",
+                                      json_string(BACKUP_CLUSTER_LOCATION));
+        }
+        if (offsite_is_cluster_location(o)) {
+            return CLIENT_OK;
+        }
+    }
     CLIENT_TRY(validate_repository(o));
     return path == NULL ? offsite_require_remote(o) : CLIENT_OK;
 }
@@ -258,7 +271,7 @@ static const char *percent_encoded_credential(struct offsite_command_context *o,
 /* Before version 0.16.1, restic accepts the credentials of a REST server only in the URL. */
 static const char *restic_location(struct offsite_command_context *o)
 {
-    const char *location = location_of(o);
+    const char *location = offsite_is_cluster_location(o) ? "sftp:node:/" : location_of(o);
     const char *host = parse_rest(location);
     const char *user = percent_encoded_credential(o, "RESTIC_REST_USERNAME");
     return host == NULL || user[0] == '\0'
@@ -290,6 +303,10 @@ static const char *const *restic_environment(struct offsite_command_context *o)
             envp[count++] = offsite_sprintf(o, "%s=%s", INHERITED[i], value);
         }
     }
+    if (offsite_is_cluster_location(o)) { /* for the relay */
+        envp[count++] = offsite_sprintf(o, "FLOTILLA_ADDR=%s", o->client->addr_text);
+        envp[count++] = offsite_sprintf(o, "FLOTILLA_TOKEN=%s", client_token());
+    }
     envp[count] = NULL;
     return envp;
 }
@@ -298,16 +315,23 @@ struct offsite_child_process_spec offsite_restic_child_spec(struct offsite_comma
                                                             const char *const *args)
 {
     size_t count = 0;
-    while (args[count] != NULL) {
-        count++;
+    bool prunes = false;
+    for (; args[count] != NULL; count++) {
+        prunes = prunes || strcmp(args[count], count == 0 ? "prune" : "--prune") == 0;
     }
-    const char **argv = offsite_alloc(o, (count + 3) * sizeof(*argv));
+    const char **argv = offsite_alloc(o, (count + 4) * sizeof(*argv));
     size_t at = 0;
     argv[at++] = "restic";
     if (is_sftp(o)) {
         argv[at++] = restic_sftp_command_option(o);
+    } else if (offsite_is_cluster_location(o)) {
+        argv[at++] = offsite_copies_sftp_option(o);
     }
-    memcpy(argv + at, args, (count + 1) * sizeof(*argv));
+    argv[at++] = args[0];
+    if (prunes && json_is_true(json_object_get(o->repository, "is_short_of_space"))) {
+        argv[at++] = "--max-repack-size=0"; /* repacking writes before it deletes */
+    }
+    memcpy(argv + at, args + 1, count * sizeof(*argv));
     return (struct offsite_child_process_spec){.argv = argv, .envp = restic_environment(o)};
 }
 
@@ -331,7 +355,7 @@ static int embed_file_in_repository_json(struct offsite_command_context *o, cons
                                            note.text[0] != '\0' ? note.text : err_text(err), NULL);
 }
 
-static const char *new_password(struct offsite_command_context *o)
+const char *offsite_new_password(struct offsite_command_context *o)
 {
     const char *password = "";
     for (int i = 0; i < PASSWORD_PARTS; i++) {
@@ -365,7 +389,7 @@ int offsite_init_repository(struct offsite_command_context *o)
 {
     const char *path = o->work->words.at[0];
     const char *existing = getenv("RESTIC_PASSWORD");
-    CLIENT_TRY(build_repository_json(o, existing != NULL ? existing : new_password(o)));
+    CLIENT_TRY(build_repository_json(o, existing != NULL ? existing : offsite_new_password(o)));
     CLIENT_TRY(offsite_write_ssh_files(o));
     /* The password is on disk before any repository depends on it. */
     CLIENT_TRY(offsite_create_private_file(o, path, offsite_json_text(o, o->repository)));

@@ -577,7 +577,8 @@ int offsite_restore_volumes(struct offsite_command_context *o)
         CLIENT_TRY(require_live_node(o, o->options->node));
     }
     CLIENT_TRY(offsite_api_get_json(o, OFFSITE_STATUS, &status));
-    CLIENT_TRY(offsite_choose_backup(o, client_text(status, "cluster_id"), &id));
+    CLIENT_TRY(
+        offsite_select_backup(o, client_text(status, "cluster_id"), o->args, o->arg_count, &id));
     CLIENT_TRY(offsite_read_backup_index(o, id, &index));
     CLIENT_TRY(offsite_api_get_json(o, CLI_VOLUMES, &volumes));
     for (size_t i = 0; i < o->arg_count; i++) {

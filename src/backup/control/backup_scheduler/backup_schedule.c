@@ -1,7 +1,10 @@
-/* Reads the schedule of off-site backups from its secret. */
+/* Reads the schedule of backups from its secret, and passes it to child processes. */
 #include "backup_scheduler/backup_scheduler.h"
 
 #include "cron/cron.h"
+#include "json_in/json_in.h"
+#include "node/node_ext.h"
+#include "token_cache/token_cache_offsite.h"
 
 struct bytes backup_schedule_string_field(const json_t *schedule, const char *key)
 {
@@ -14,7 +17,8 @@ enum err backup_schedule_get(struct secret_manager *secrets, struct table_txn *t
 {
     struct buf text;
     buf_init(&text, BACKUP_SCHEDULE_MAX);
-    const enum err err = secret_manager_get_backup_secret(secrets, txn, &text, note);
+    const enum err err = secret_manager_get_backup_secret(
+        secrets, txn, "secret:" SECRET_STORE_BACKUP_PATH, &text, note);
     json_t *schedule = NULL;
     if (err == ERR_OK && text.len > 0) {
         schedule = json_loadb((const char *)text.data, text.len, 0, NULL);
@@ -28,5 +32,56 @@ enum err backup_schedule_get(struct secret_manager *secrets, struct table_txn *t
                             "the schedule is invalid: run flotilla offsite schedule again");
     }
     *ret_schedule = schedule;
+    return ERR_OK;
+}
+
+static enum err add_node_object(const struct node *node, struct secret_manager *secrets,
+                                struct table_txn *txn, json_t *schedule, struct err_note *note)
+{
+    const struct node_cfg *cfg = node_config(node);
+    struct buf password;
+    buf_init(&password, BACKUP_SCHEDULE_MAX);
+    const enum err err = secret_manager_get_backup_secret(
+        secrets, txn, "secret:" SECRET_STORE_COPIES_PATH, &password, note);
+    /* The token's file exists, and nothing else locks it. */
+    json_t *object = json_pack("{s:s*,s:s+,s:o*}", "secret_file", cfg->secret_file, "lock_file",
+                               cfg->data_dir, "/offsite.token", "copies_password",
+                               json_stringn((const char *)password.data, password.len));
+    buf_done(&password);
+    TRY(json_object_set_new(schedule, "node", object) == 0 ? ERR_OK : ERR_BAD_INPUT);
+    return err_ignore(err, ERR_NOT_FOUND);
+}
+
+enum err backup_variables_get(const struct node *node, const struct backup_scheduler_cfg *cfg,
+                              struct table_txn *txn, struct backup_variables *ret_variables,
+                              struct err_note *note)
+{
+    char token[SECRET_TEXT_MAX];
+    char address[NET_ADDR_TEXT_MAX];
+    struct net_addr http = cfg->http;
+    struct buf *to = &ret_variables->text;
+    json_t *schedule = NULL;
+    *ret_variables = (struct backup_variables){0};
+    buf_init(to, 3 * (size_t)BACKUP_SCHEDULE_MAX);
+    if (http.len == 0) {
+        return err_note_set(note, ERR_UNSUPPORTED, "the node has no HTTP API without TLS");
+    }
+    if (net_addr_is_any(&http)) {
+        CHECK_OK(net_addr_make(BYTES_LITERAL("127.0.0.1"), net_addr_port(&http), &http));
+    }
+    TRY(token_cache_offsite_token(node_config(node)->data_dir, token, note));
+    TRY(buf_printf(to, "FLOTILLA_ADDR=%s%cFLOTILLA_TOKEN=%s%c" BACKUP_SCHEDULE_VARIABLE "=",
+                   net_addr_format(&http, address), 0, token, 0));
+    TRY(err_ignore(backup_schedule_get(cfg->secrets, txn, &schedule, note), ERR_NOT_FOUND));
+    schedule = schedule != NULL ? schedule : json_object();
+    enum err err = add_node_object(node, cfg->secrets, txn, schedule, note);
+    err = err == ERR_OK ? json_in_write(schedule, to) : err;
+    json_decref(schedule);
+    TRY(err);
+    TRY(buf_append(to, bytes_of("", 1)));
+    const char *at = (const char *)to->data;
+    for (size_t i = 0; i + 1 < COUNT_OF(ret_variables->list); i++, at += strlen(at) + 1) {
+        ret_variables->list[i] = at;
+    }
     return ERR_OK;
 }

@@ -5,9 +5,11 @@
 #include "backup_scheduler/backup_scheduler.h"
 
 #include "backup_scheduler/backup_logs_priv.h"
+#include "backup_scheduler/backup_sessions_priv.h"
 #include "backup_scheduler/backup_temp.h"
+#include "backup_scheduler/backup_volumes_priv.h"
 #include "clk/clk_now.h"
-#include "json_in/json_in.h"
+#include "cron/cron.h"
 #include "level/level.h"
 #include "log/log.h"
 #include "mem/mem.h"
@@ -15,16 +17,20 @@
 #include "problem_monitor/problem_monitor.h"
 #include "process/capture.h"
 #include "text/text.h"
-#include "token_cache/token_cache_offsite.h"
 
 #include <stdio.h>
 
 #define TICK           CLK_S(1)
 #define PROGRESS_EVERY CLK_S(5)
-#define BACKUP_TIMEOUT CLK_S(24 * 3600)
+#define SURVEY_EVERY   CLK_S(10)
+/* A new database has this long to initialize its volume before the first backup. */
+#define FIRST_COPY_DELAY CLK_S(150)
+#define BACKUP_TIMEOUT   CLK_S(24 * 3600)
 
 enum {
     RUNNER_LOST_MS = 60 * 1000,
+    /* Without a schedule, an older backup of a volume is not recent. */
+    RECENT_MS = 48 * 3600 * 1000,
     COMMAND_MAX = 3 * BACKUP_RECORD_MAX,
     ERROR_LINES = 3
 };
@@ -42,6 +48,10 @@ struct backup_scheduler {
     struct loop_timer timer;
     struct problem_source problems;
     struct backup_log_archive_server logs;
+    struct backup_sessions sessions;
+    clk_ns survey_due;
+    uint32_t unprotected_hash; /* see struct backup_volume_survey */
+    clk_ns first_copy_due;     /* 0 if no volume is waiting for an extra backup */
     enum backup_phase phase;
     clk_ms started_ms;
     clk_ns progress_due;
@@ -91,7 +101,8 @@ static struct bytes last_child_output_lines(const struct backup_scheduler *s, in
 static void finish_shutdown_if_idle(struct controller *controller)
 {
     const struct backup_scheduler *s = (struct backup_scheduler *)controller;
-    if (s->is_closing && s->phase != BACKUP_RUNNING && !s->logs.is_running) {
+    if (s->is_closing && s->phase != BACKUP_RUNNING && !s->logs.is_running &&
+        s->sessions.count == 0) {
         controller_end(controller);
     }
 }
@@ -123,57 +134,24 @@ static void on_child_done(void *self)
     finish_shutdown_if_idle(&s->controller);
 }
 
-/* Appends the variables for the child, each followed by a zero byte. */
-static enum err write_child_environment(const struct backup_scheduler *s, const json_t *schedule,
-                                        struct buf *to, struct err_note *note)
-{
-    char token[SECRET_TEXT_MAX];
-    char address[NET_ADDR_TEXT_MAX];
-    struct net_addr http = s->cfg.http;
-    if (http.len == 0) {
-        return err_note_set(note, ERR_UNSUPPORTED, "the node has no HTTP API without TLS");
-    }
-    if (net_addr_is_any(&http)) {
-        CHECK_OK(net_addr_make(BYTES_LITERAL("127.0.0.1"), net_addr_port(&http), &http));
-    }
-    TRY(token_cache_offsite_token(node_config(s->controller.node)->data_dir, token, note));
-    TRY(buf_printf(to, "FLOTILLA_ADDR=%s%cFLOTILLA_TOKEN=%s%c" BACKUP_SCHEDULE_VARIABLE "=",
-                   net_addr_format(&http, address), 0, token, 0));
-    TRY(json_in_write(schedule, to));
-    return buf_append(to, bytes_of("", 1));
-}
-
-static enum err spawn_child(struct backup_scheduler *s, const char *variables,
-                            struct err_note *note)
-{
-    const char *secret = node_config(s->controller.node)->secret_file;
-    const char *second = variables + strlen(variables) + 1;
-    const struct capture_process_options spec = {
-        .argv = (const char *const[]){"/proc/self/exe", "offsite", "backup",
-                                      secret != NULL ? "--secret-file" : NULL, secret, NULL},
-        .variables = (const char *const[]){variables, second, second + strlen(second) + 1, NULL},
-        .timeout = BACKUP_TIMEOUT,
-        .done = on_child_done,
-        .self = s};
-    return capture_start(&s->child, s->controller.loop, &spec, note);
-}
-
 static void start_child(struct backup_scheduler *s, struct table_txn *txn)
 {
     struct err_note note = {"cannot start the backup"};
-    json_t *schedule = NULL;
-    struct buf variables;
-    buf_init(&variables, 2 * (size_t)BACKUP_SCHEDULE_MAX);
-    if (backup_schedule_get(s->cfg.secrets, txn, &schedule, &note) == ERR_OK &&
-        write_child_environment(s, schedule, &variables, &note) == ERR_OK &&
-        spawn_child(s, (const char *)variables.data, &note) == ERR_OK) {
+    struct backup_variables variables;
+    const struct capture_process_options spec = {
+        .argv = (const char *const[]){"/proc/self/exe", "backups", "now", NULL},
+        .variables = variables.list,
+        .timeout = BACKUP_TIMEOUT,
+        .done = on_child_done,
+        .self = s};
+    if (backup_variables_get(s->controller.node, &s->cfg, txn, &variables, &note) == ERR_OK &&
+        capture_start(&s->child, s->controller.loop, &spec, &note) == ERR_OK) {
         s->phase = BACKUP_RUNNING;
         s->progress_due = loop_now(s->controller.loop);
     } else {
         store_and_log_backup_outcome(s, bytes_of_str(note.text));
     }
-    json_decref(schedule);
-    buf_done(&variables);
+    buf_done(&variables.text);
 }
 
 /* ---- the record ------------------------------------------------------------------------------ */
@@ -237,6 +215,69 @@ static enum err continue_own_backup(struct backup_scheduler *s, struct backup_ti
                                       : record_backup_end(s, view, s->error);
 }
 
+static bool has_cluster_location(const struct backup_scheduler *s, struct table_txn *txn)
+{
+    json_t *schedule = NULL;
+    struct err_note note = {{0}};
+    const bool has =
+        backup_schedule_get(s->cfg.secrets, txn, &schedule, &note) == ERR_OK &&
+        bytes_eq_str(backup_schedule_string_field(schedule, "repository"), BACKUP_CLUSTER_LOCATION);
+    json_decref(schedule);
+    return has;
+}
+
+/* Returns true once for each set of volumes that have no copy on another node, when that set has
+ * lasted for FIRST_COPY_DELAY. */
+static bool is_first_copy_due(struct backup_scheduler *s, struct table_txn *txn)
+{
+    const clk_ns now = loop_now(s->controller.loop);
+    struct backup_volume_survey survey = {0};
+    if (now < s->survey_due || backup_volumes_survey(txn, &survey) != ERR_OK) {
+        return false;
+    }
+    s->survey_due = now + SURVEY_EVERY;
+    if (survey.unprotected_hash == 0) {
+        s->first_copy_due = 0;
+    } else if (survey.unprotected_hash != s->unprotected_hash && s->first_copy_due == 0) {
+        s->first_copy_due = now + FIRST_COPY_DELAY;
+    }
+    s->unprotected_hash = survey.unprotected_hash;
+    if (s->first_copy_due == 0 || now < s->first_copy_due) {
+        return false;
+    }
+    s->first_copy_due = 0;
+    return has_cluster_location(s, txn);
+}
+
+/* A new cluster has nothing to copy, so its first backup waits for a volume or for the schedule. */
+static enum err postpone_first_backup(struct backup_scheduler *s, struct backup_tick_context *view)
+{
+    struct backup_volume_survey survey = {0};
+    json_t *schedule = NULL;
+    struct err_note note = {{0}};
+    TRY(backup_volumes_survey(view->txn, &survey));
+    if (survey.volume_count > 0 || !has_cluster_location(s, view->txn)) {
+        return ERR_OK;
+    }
+    TRY(backup_schedule_get(s->cfg.secrets, view->txn, &schedule, &note));
+    const clk_ms next_ms =
+        cron_next_run(backup_schedule_string_field(schedule, "schedule"), clk_wall_ms());
+    json_decref(schedule);
+    view->record = (struct scheduled_backup_status){
+        .configured_ms = view->configured_ms, .next_ms = next_ms, .due_ms = next_ms};
+    return encode_backup_record_update(s, view);
+}
+
+/* A successful `flotilla backups now` ends the problems of the scheduled backups. */
+static enum err record_manual_backup(struct backup_scheduler *s, struct backup_tick_context *view)
+{
+    view->record.started_ms = s->sessions.manual_backup_ms;
+    s->sessions.manual_backup_ms = 0;
+    return view->configured_ms == 0 || view->configured_ms != view->record.configured_ms
+               ? ERR_OK
+               : record_backup_end(s, view, "");
+}
+
 static enum err claim_or_supervise_backup(void *context, struct table_txn *txn)
 {
     struct backup_scheduler *s = context;
@@ -252,13 +293,21 @@ static enum err claim_or_supervise_backup(void *context, struct table_txn *txn)
     if (runner == own_id(s)) {
         return continue_own_backup(s, &view);
     }
+    if (runner == 0 && s->sessions.manual_backup_ms > 0) {
+        return record_manual_backup(s, &view);
+    }
     if (view.configured_ms == 0 || !node_is_leader(node) || node_level(node) < LEVEL_FOURTH) {
         return ERR_OK;
     }
     if (runner != 0 && node_peer_silence_ms(node, runner) > RUNNER_LOST_MS) {
         return record_backup_end(s, &view, "the node that was taking the backup is unreachable");
     }
-    if (!backup_record_is_due(&view.record, view.configured_ms, clk_wall_ms())) {
+    if (view.record.configured_ms == 0) {
+        TRY(postpone_first_backup(s, &view));
+    }
+    if (s->command.len > 0 ||
+        (!backup_record_is_due(&view.record, view.configured_ms, clk_wall_ms()) &&
+         (runner != 0 || !is_first_copy_due(s, txn)))) {
         return ERR_OK;
     }
     s->phase = BACKUP_CLAIMING;
@@ -320,9 +369,25 @@ static enum err find_failed_or_overdue_backup(void *found, struct table_txn *txn
     return ERR_OK;
 }
 
+/* With a schedule, a volume's backup is recent unless a later backup has ended without it. */
+static enum err find_unprotected_volumes(void *found, struct table_txn *txn)
+{
+    struct backup_tick_context view;
+    struct backup_volume_survey survey = {.found = found};
+    TRY(read_stored_backup_state(txn, &view));
+    const struct scheduled_backup_status *record = &view.record;
+    const clk_ms last_ms = record->node == 0 ? record->started_ms : record->succeeded_ms;
+    survey.oldest_recent_ms = view.configured_ms == 0 ? clk_shift(clk_wall_ms(), -RECENT_MS)
+                                                      : clk_shift(last_ms, -BACKUP_GRACE_MS);
+    return backup_volumes_survey(txn, &survey);
+}
+
 static enum err collect_problems(struct problem_source *source, struct problem_list *found)
 {
     const struct backup_scheduler *s = CONTAINER_OF(source, struct backup_scheduler, problems);
+    if (node_level(s->controller.node) >= LEVEL_FIFTH) {
+        TRY(node_peek(s->controller.edge, 0, find_unprotected_volumes, found));
+    }
     return node_peek(s->controller.edge, 0, find_failed_or_overdue_backup, found);
 }
 
@@ -335,6 +400,7 @@ static void open_scheduler(struct controller *controller)
     problem_source_register(controller->node, &s->problems);
     backup_logs_init(&s->logs, controller, finish_shutdown_if_idle);
     tunnel_handler_add(s->cfg.tunnels, &s->logs.handler);
+    backup_sessions_open(&s->sessions, controller, &s->cfg, finish_shutdown_if_idle);
     loop_timer_after(controller->loop, &s->timer, TICK, on_tick);
 }
 
@@ -345,6 +411,7 @@ static void close_scheduler(struct controller *controller)
     loop_timer_cancel(controller->loop, &s->timer);
     problem_source_remove(controller->node, &s->problems);
     tunnel_handler_remove(s->cfg.tunnels, &s->logs.handler);
+    backup_sessions_close(&s->sessions);
     if (s->phase == BACKUP_RUNNING) {
         capture_kill(&s->child);
     }

@@ -37,4 +37,18 @@ ERR_CHECKED enum err backup_schedule_get(struct secret_manager *secrets, struct 
 /* Returns a text field of the schedule, or an empty slice. */
 struct bytes backup_schedule_string_field(const json_t *schedule, const char *key);
 
+/* The variables with which a child process uses this node's API and the stored schedule. The
+ * schedule, which may be empty, has the further object "node" with "secret_file", "lock_file" and
+ * "copies_password". */
+struct backup_variables {
+    const char *list[4]; /* NAME=VALUE texts in `text`, and NULL */
+    struct buf text;     /* the caller frees this, also after an error */
+};
+
+ERR_CHECKED enum err backup_variables_get(const struct node *node,
+                                          const struct backup_scheduler_cfg *cfg,
+                                          struct table_txn *txn,
+                                          struct backup_variables *ret_variables,
+                                          struct err_note *note);
+
 #endif

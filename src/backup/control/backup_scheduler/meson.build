@@ -1,1 +1,2 @@
-control_sources += files('backup_logs.c', 'backup_schedule.c', 'backup_scheduler.c', 'backup_temp.c')
+control_sources += files('backup_logs.c', 'backup_schedule.c', 'backup_scheduler.c', 'backup_sessions.c',
+                         'backup_temp.c', 'backup_volumes.c')

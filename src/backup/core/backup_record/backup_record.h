@@ -15,8 +15,21 @@
 /* The variable in which `flotilla offsite backup` gets the schedule and its repository. */
 #define BACKUP_SCHEDULE_VARIABLE "FLOTILLA_OFFSITE"
 #define BACKUP_LOGS_TUNNEL       "log-files"
+/* The location whose repositories are on the nodes, in this directory of their data directories. */
+#define BACKUP_CLUSTER_LOCATION "cluster:"
+#define BACKUP_COPIES_DIR       "backup-copies"
+/* The arguments of these tunnels are words, each of which ends with a zero byte. The first runs a
+ * verb of `flotilla backups`. The second has the words ACTION and the repository's ID, where ACTION
+ * is "serve" (SFTP), or "describe", "prepare" or "remove", which respond with JSON. */
+#define BACKUP_COMMAND_TUNNEL "backup-command"
+#define BACKUP_COPIES_TUNNEL  "backup-copies"
+/* The first arguments of the helper processes at both ends of those tunnels. */
+#define BACKUP_COMMAND_FLAG "--backup-command"
+#define BACKUP_COPIES_FLAG  "--backup-copies"
+#define BACKUP_RELAY_FLAG   "--backup-relay"
 
 enum {
+    BACKUP_COPIES_FULL_EXIT = 28, /* the helper has stopped at the limit of the disk budget */
     BACKUP_SCHEDULE_MAX = 64 * 1024,
     BACKUP_TEXT_MAX = 500, /* of the progress, and of the error */
     BACKUP_RECORD_MAX = 2 * BACKUP_TEXT_MAX + 128,

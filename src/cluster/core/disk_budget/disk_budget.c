@@ -55,3 +55,11 @@ uint64_t budget_warning_bytes(uint64_t total_bytes, uint64_t reserve_bytes)
     const uint64_t early = total_bytes / 20 < most ? total_bytes / 20 : most;
     return early > 2 * reserve_bytes ? early : 2 * reserve_bytes;
 }
+
+uint64_t budget_min_free_for_backups(uint64_t total_bytes, uint64_t reserve_bytes)
+{
+    const uint64_t most = UINT64_C(16) << 30;
+    const uint64_t share = total_bytes / 10 < most ? total_bytes / 10 : most;
+    const uint64_t least = budget_warning_bytes(total_bytes, reserve_bytes) + reserve_bytes;
+    return share > least ? share : least;
+}

@@ -49,5 +49,9 @@ uint64_t budget_min_free_for_new_release(uint64_t free_bytes, uint64_t reserve_b
 /* Returns the free space below which the operator is warned: the smaller of 2 GiB and 5% of the
  * file system, but at least two reserves. */
 uint64_t budget_warning_bytes(uint64_t total_bytes, uint64_t reserve_bytes);
+/* Returns how many bytes must stay free when the node stores backups. That is a tenth of the file
+ * system, up to 16 GiB, so that the node's own volumes can grow, and always more than the amount at
+ * which the operator is warned. */
+uint64_t budget_min_free_for_backups(uint64_t total_bytes, uint64_t reserve_bytes);
 
 #endif

@@ -352,6 +352,23 @@
       "The off-site backup is {late_ms} overdue",                                                  \
       "No backup has succeeded since the scheduled time (last success: {succeeded}).",             \
       "Run \"flotilla offsite status\".")                                                          \
+    X(PROBLEM_VOLUME_NOT_BACKED_UP, "volume_not_backed_up", CLUSTER, WARNING, 600, AFTER_QUORUM,   \
+      "Volume {part} has no recent backup",                                                        \
+      "The loss of one disk would lose its data (last backup: {succeeded}).",                      \
+      "Run \"flotilla backups now\", or set \"backup.skip\" in the service file.")                 \
+    X(PROBLEM_VOLUME_BACKUP_INCONSISTENT, "volume_backup_inconsistent", CLUSTER, WARNING, 0, 0,    \
+      "The backup of volume {part} may be inconsistent",                                           \
+      "Its files changed while they were copied, so a database may not start from them.",          \
+      "Set \"backup.dump\" or \"backup.prepare\" in the service file.")                            \
+    X(PROBLEM_VOLUME_BACKUP_SAME_NODE, "volume_backup_same_node", CLUSTER, WARNING, 600,           \
+      AFTER_QUORUM,                                                                                \
+      "Volume {part} has no second copy",                                                          \
+      "The volume and its last backup are both on {where}.",                                       \
+      "Run \"flotilla backups now\" while another node is reachable.")                             \
+    X(PROBLEM_BACKUP_SPACE_LOW, "backup_space_low", CLUSTER, WARNING, 0, 0,                        \
+      "Backups of volume {part} expire early",                                                     \
+      "{where} is short of disk space, so its older backups were deleted.",                        \
+      "Free disk space on that node, keep fewer backups, or schedule off-site backups.")           \
     X(PROBLEM_LOCAL_BACKUP_OVERDUE, "local_backup_overdue", NODE, WARNING, 2, IS_LOCAL,            \
       "The nightly backup of {subject} is overdue",                                                \
       "flotilla-backup.service has not succeeded for {age_ms}.",                                   \

@@ -8,6 +8,11 @@
 
 #include <stdio.h>
 
+enum {
+    BACKUP_DESCRIPTION_MAX = 512,
+    BACKUPS_PRINTED_MAX = 10
+};
+
 const json_t *cli_volume_find(const json_t *answer, const char *name)
 {
     const json_t *lists[] = {json_object_get(answer, "volumes"),
@@ -132,12 +137,58 @@ static void add_services_cell(struct grid *grid, const json_t *volume, const cha
     buf_done(&text);
 }
 
+static const char *describe_backup(const json_t *backup, char dest[BACKUP_DESCRIPTION_MAX])
+{
+    char age[TEXT_DURATION_MAX];
+    const bool is_skipped = cli_fleet_field_is(backup, "state", "skipped");
+    if (is_skipped || json_object_get(backup, "time") == NULL) {
+        return is_skipped ? "skipped" : backup != NULL ? "none" : "unknown";
+    }
+    if (cli_fleet_field_is(backup, "state", "node_removed")) {
+        return "none (its node was removed)";
+    }
+    (void)snprintf(dest, BACKUP_DESCRIPTION_MAX, "%s ago on %s%s, %s",
+                   cli_fleet_format_age(cli_fleet_time_field(backup, "time"), age),
+                   client_text(backup, "where"),
+                   cli_fleet_field_is(backup, "state", "same_node") ? " (no second copy)" : "",
+                   json_is_true(json_object_get(backup, "consistent")) ? "consistent"
+                                                                       : "may be inconsistent");
+    text_hide_controls((uint8_t *)dest, strlen(dest));
+    return dest;
+}
+
+void cli_volume_backup_cell(struct grid *grid, const json_t *volume, const char *key)
+{
+    char text[BACKUP_DESCRIPTION_MAX];
+    grid_cell(grid, "%s", describe_backup(json_object_get(volume, key), text));
+}
+
+void cli_volume_print_backups(const struct client *client)
+{
+    char text[BACKUP_DESCRIPTION_MAX];
+    json_t *answer = cli_fleet_try_get(client, CLI_VOLUMES "?stale");
+    const json_t *volumes = json_object_get(answer, "volumes");
+    for (size_t i = 0; i < min_u64(json_array_size(volumes), BACKUPS_PRINTED_MAX); i++) {
+        const json_t *volume = json_array_get(volumes, i);
+        (void)printf("%sLast backup of volume %s: %s\n", i == 0 ? "\n" : "",
+                     client_text(volume, "name"),
+                     describe_backup(json_object_get(volume, "backup"), text));
+    }
+    if (json_array_size(volumes) > BACKUPS_PRINTED_MAX) {
+        (void)printf("flotilla backups status shows all %zu volumes.\n", json_array_size(volumes));
+    }
+    json_decref(answer);
+}
+
 static int print_volumes(const struct cli_work *work, const json_t *volumes)
 {
     static const struct cli_column COLUMNS[] = {
-        {"VOLUME", "name", cli_field_cell},         {"NODE", "node", cli_field_cell},
-        {"STATE", "state", cli_field_cell},         {"SERVICES", "services", add_services_cell},
+        {"VOLUME", "name", cli_field_cell},
+        {"NODE", "node", cli_field_cell},
+        {"STATE", "state", cli_field_cell},
+        {"SERVICES", "services", add_services_cell},
         {"DIRECTORY", "directory", cli_field_cell},
+        {"LAST BACKUP", "backup", cli_volume_backup_cell},
     };
     return cli_print_columns(work, COLUMNS, COUNT_OF(COLUMNS), volumes);
 }
@@ -151,6 +202,7 @@ static int list_volumes(const struct cli_work *work)
         {"INSTANCE", "instance", cli_field_cell},
         {"PATH", "path", cli_field_cell},
         {"EXPIRES", "expires", cli_field_cell},
+        {"LAST BACKUP", "backup", cli_volume_backup_cell},
     };
     static const struct cli_column KEPT[] = {
         {"KEPT DATA OF", "name", cli_field_cell},   {"NODE", "node", cli_field_cell},

@@ -22,6 +22,10 @@ const json_t *cli_volume_find_kept(const json_t *answer, const char *name);
 /* Like cli_volume_find, but prints an error if there is no such volume. */
 int cli_volume_find_or_fail(const struct cli_work *work, const json_t *answer, const char *name,
                             const json_t **ret_volume);
+/* Adds a table cell that describes the volume's last backup, which is its field `key`. */
+void cli_volume_backup_cell(struct grid *grid, const json_t *volume, const char *key);
+/* For `flotilla status`: prints the last backup of each of the first volumes. */
+void cli_volume_print_backups(const struct client *client);
 /* With --project or --env, replaces the first `count` arguments with the cluster-wide names of that
  * project's volumes. Fails if one is the volume of another project. */
 int cli_volume_resolve_arguments(const struct cli_work *work, size_t count);

@@ -307,11 +307,26 @@ static void free_tunnel(struct tunnel_client *tunnel)
 int tunnel_client_open(const struct client *client, uint32_t node, const char *kind,
                        struct bytes argument, struct tunnel_client **ret_tunnel)
 {
+    bool is_node_at_fault = false;
+    return tunnel_client_open_on_any(client, node, kind, argument, &is_node_at_fault, ret_tunnel);
+}
+
+int tunnel_client_open_on_any(const struct client *client, uint32_t node, const char *kind,
+                              struct bytes argument, bool *ret_is_node_at_fault,
+                              struct tunnel_client **ret_tunnel)
+{
     char target[PATH_BYTES];
+    struct http_reply reply;
     struct err_note note = {{0}};
     json_t *opened = NULL;
     (void)snprintf(target, sizeof(target), "/v1/fleet/tunnels/%u/%s", node, kind);
-    CLIENT_TRY(client_ask_json(client, HTTP1_METHOD_POST, bytes_of_str(target), argument, &opened));
+    CLIENT_TRY(client_ask(client, HTTP1_METHOD_POST, bytes_of_str(target), argument, &reply));
+    *ret_is_node_at_fault = reply.status == 429 || (reply.status >= 500 && reply.status != 501);
+    const int code = reply.status == 200 && client_parse(buf_bytes(&reply.body), &opened) == ERR_OK
+                         ? CLIENT_OK
+                         : client_refused(client, &reply);
+    http_reply_done(&reply);
+    CLIENT_TRY(code);
     struct tunnel_client *tunnel = mem_alloc(sizeof(*tunnel));
     *tunnel = (struct tunnel_client){.client = &tunnel->pinned, .fd = -1, .result = ERR_CANCELED};
     const enum err err = client_pin(client, &tunnel->pinned, &note);

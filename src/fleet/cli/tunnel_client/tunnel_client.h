@@ -19,6 +19,11 @@ struct tunnel_client;
  * until the tunnel is finished or aborted. From this call on, the process ignores SIGPIPE. */
 int tunnel_client_open(const struct client *client, uint32_t node, const char *kind,
                        struct bytes argument, struct tunnel_client **ret_tunnel);
+/* Like tunnel_client_open, for a caller that any node can serve. Sets `*ret_is_node_at_fault` if
+ * the request has failed because this node is unreachable or busy. */
+int tunnel_client_open_on_any(const struct client *client, uint32_t node, const char *kind,
+                              struct bytes argument, bool *ret_is_node_at_fault,
+                              struct tunnel_client **ret_tunnel);
 /* Returns the local socket, which is blocking and belongs to the tunnel. */
 int tunnel_client_fd(const struct tunnel_client *tunnel);
 /* Ends the input, discards any remaining output, waits for the result and frees the tunnel. Returns

@@ -165,18 +165,17 @@ enum err secret_manager_decrypt(struct secret_manager *secrets, struct table_txn
                                 struct buf *to, struct err_note *note)
 {
     struct secret_reference name;
-    if (secret_store_parse_reference(text, &name) &&
-        bytes_eq_str(name.path, SECRET_STORE_BACKUP_PATH)) {
+    if (secret_store_parse_reference(text, &name) && secret_store_is_for_backups(name.path)) {
         return err_note_set(note, ERR_DENIED, SECRET_STORE_BACKUP_RESERVED);
     }
     return decrypt_reference(secrets, txn, release, text, to, note);
 }
 
 enum err secret_manager_get_backup_secret(struct secret_manager *secrets, struct table_txn *txn,
-                                          struct buf *to, struct err_note *note)
+                                          const char *reference, struct buf *to,
+                                          struct err_note *note)
 {
-    return decrypt_reference(secrets, txn, NULL, BYTES_LITERAL("secret:" SECRET_STORE_BACKUP_PATH),
-                             to, note);
+    return decrypt_reference(secrets, txn, NULL, bytes_of_str(reference), to, note);
 }
 
 enum err secret_manager_put_encode(struct secret_manager *secrets, struct table_txn *txn,

@@ -48,10 +48,10 @@ bool secret_manager_has_key(struct secret_manager *secrets, uint64_t key_id);
 ERR_CHECKED enum err secret_manager_decrypt(struct secret_manager *secrets, struct table_txn *txn,
                                             const struct fleet_release *release, struct bytes text,
                                             struct buf *to, struct err_note *note);
-/* Like secret_manager_decrypt, for SECRET_STORE_BACKUP_PATH, which that function denies. */
+/* Like secret_manager_decrypt, for the secrets of backups, which that function denies. */
 ERR_CHECKED enum err secret_manager_get_backup_secret(struct secret_manager *secrets,
-                                                      struct table_txn *txn, struct buf *to,
-                                                      struct err_note *note);
+                                                      struct table_txn *txn, const char *reference,
+                                                      struct buf *to, struct err_note *note);
 
 enum {
     /* Limit (bytes): All variables and secret files of an instance together. Linux also limits the

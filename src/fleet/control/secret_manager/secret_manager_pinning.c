@@ -36,7 +36,7 @@ static enum err pin_secret_reference(struct table_txn *txn, struct bytes text, b
                             SECRET_STORE_PATH_RULE ", optionally followed by #VERSION: %.*s",
                             BYTES_PRINT(text));
     }
-    if (bytes_eq_str(name.path, SECRET_STORE_BACKUP_PATH)) {
+    if (secret_store_is_for_backups(name.path)) {
         return err_note_set(note, ERR_BAD_INPUT, SECRET_STORE_BACKUP_RESERVED);
     }
     enum err err = secret_store_get(txn, name, &stored);

@@ -26,6 +26,9 @@ enum {
     TUNNEL_REQUEST_MAX = 64 * 1024
 };
 
+/* A tunnel whose kind has this prefix leads to all data, and requires acl = write. */
+#define TUNNEL_BACKUP_PREFIX "backup-"
+
 #define TUNNEL_WATCH_TIME CLK_S(4) /* how long the target node holds a TUNNEL_WATCH request */
 #define TUNNEL_SILENCE    CLK_S(15)
 

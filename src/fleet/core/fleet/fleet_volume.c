@@ -65,8 +65,13 @@ static enum err visit_release_volumes(void *context, const struct fleet_row *row
     for (uint32_t i = 0; i < walk->manifest.volumes.count && (is_current || walk->is_running);
          i++) {
         const struct fleet_service_volume_claim user = {
-            manifest_volume_at(&walk->manifest, i).name, row->name, is_current && !walk->is_stopped,
-            walk->is_running, is_current && walk->is_paused};
+            manifest_volume_at(&walk->manifest, i).name,
+            row->name,
+            is_current && !walk->is_stopped,
+            walk->is_running,
+            is_current && walk->is_paused,
+            walk->manifest.backup.skip,
+            manifest_volume_at(&walk->manifest, i).is_read_only};
         TRY(walk->visit(walk->context, &user));
     }
     return ERR_OK;

@@ -102,6 +102,8 @@ struct fleet_service_volume_claim {
     bool is_wanted;  /* the service is not stopped, and the release is stable or being rolled out */
     bool is_running; /* an instance of the release has been placed and has not ended */
     bool is_paused;  /* a restore has stopped the service, and no command has changed it since */
+    bool skips_backup; /* the release has backup.skip */
+    bool is_read_only;
 };
 
 typedef enum err fleet_volume_user_fn(void *context, const struct fleet_service_volume_claim *user);

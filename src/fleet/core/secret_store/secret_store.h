@@ -50,8 +50,16 @@ enum {
 
 /* The secret with the schedule and the credentials of off-site backups. No service can use it. */
 #define SECRET_STORE_BACKUP_PATH "flotilla.internal/offsite"
+/* The same holds for the password of the backups that are stored on the nodes. */
+#define SECRET_STORE_COPIES_PATH SECRET_STORE_BACKUP_PATH "-copies"
 #define SECRET_STORE_BACKUP_RESERVED                                                               \
     "secret " SECRET_STORE_BACKUP_PATH " is reserved for off-site backups"
+
+static inline bool secret_store_is_for_backups(struct bytes path)
+{
+    return bytes_eq_str(path, SECRET_STORE_BACKUP_PATH) ||
+           bytes_eq_str(path, SECRET_STORE_COPIES_PATH);
+}
 
 struct secret_reference {
     struct bytes path;

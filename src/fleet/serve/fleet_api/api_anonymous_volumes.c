@@ -91,9 +91,11 @@ static void render_use(struct json_out *out, const struct set_summary *summary)
     json_out_array_end(out);
 }
 
-static void render_volume(struct json_out *out, const struct set_summary *summary,
-                          const struct fleet_anonymous_volume *volume)
+static enum err render_volume(const struct api_fleet_render_params *page,
+                              const struct set_summary *summary,
+                              const struct fleet_anonymous_volume *volume)
 {
+    struct json_out *out = page->out;
     const struct bytes service = summary->row->name;
     const struct fleet_anonymous_set *set = &summary->row->anonymous;
     char directory[VOLUME_DIRECTORY_MAX];
@@ -114,7 +116,9 @@ static void render_volume(struct json_out *out, const struct set_summary *summar
                        : set->detached_ms != 0                 ? "detached"
                                                                : "ready");
     render_use(out, summary);
+    TRY(api_fleet_render_volume_backup(page, bytes_of_str(directory), set->node, 0, false));
     json_out_object_end(out);
+    return ERR_OK;
 }
 
 static enum err render_set(void *context, const struct fleet_row *row)
@@ -132,7 +136,7 @@ static enum err render_set(void *context, const struct fleet_row *row)
             json_out_field_array(all->page->out, "anonymous_volumes");
             all->is_open = true;
         }
-        render_volume(all->page->out, &summary, &volume);
+        TRY(render_volume(all->page, &summary, &volume));
     }
     return ERR_OK;
 }

@@ -124,4 +124,10 @@ struct fleet_write_request {
 
 void api_fleet_respond_to_write(struct web_write *write, const struct node_result *result);
 
+/* Writes the field "backup" of a volume that is on the node `home`, and was created at the wall
+ * clock time `made_ms`. */
+ERR_CHECKED enum err api_fleet_render_volume_backup(const struct api_fleet_render_params *page,
+                                                    struct bytes volume, uint32_t home,
+                                                    clk_ms made_ms, bool is_skipped);
+
 #endif

@@ -386,8 +386,7 @@ static bool reject_forbidden_backup_secret(const struct web_ask *request)
 
 void api_secret_set_or_remove(const struct web_ask *request)
 {
-    if (bytes_eq_str(request->rest, SECRET_STORE_BACKUP_PATH) &&
-        reject_forbidden_backup_secret(request)) {
+    if (secret_store_is_for_backups(request->rest) && reject_forbidden_backup_secret(request)) {
         return;
     }
     if (api_fleet_guard_secret(request, request->rest)) {

@@ -182,6 +182,12 @@ static bool guard_tunnel_target(const struct web_ask *request, struct bytes kind
         audit_set_detail(request->http, id);
         return api_fleet_guard_instance(request, id);
     }
+    if (bytes_has_prefix(kind, BYTES_LITERAL(TUNNEL_BACKUP_PREFIX))) {
+        audit_set_detail(request->http, bytes_of(argument.data, bytes_find(argument, 0)));
+        if (web_refuse_access(request, ACCESS_ACL, ACCESS_WRITE, BYTES_LITERAL(""))) {
+            return true;
+        }
+    }
     if (!bytes_eq_str(kind, "volume")) {
         return web_is_confined_to_projects(request) &&
                web_refuse_access(request, ACCESS_FLEET, ACCESS_WRITE, BYTES_LITERAL(""));

@@ -9,6 +9,7 @@
 #include "clk/clk_now.h"
 #include "fleet/fleet_anonymous.h"
 #include "fleet/fleet_volume.h"
+#include "fleet/fleet_volume_backup.h"
 #include "fleet_api/api_fleet.h"
 #include "level/level.h"
 #include "member/member.h"
@@ -41,6 +42,8 @@ static enum err add_volume_user(void *context, const struct fleet_service_volume
             known->is_wanted = known->is_wanted || user->is_wanted;
             known->is_running = known->is_running || user->is_running;
             known->is_paused = known->is_paused || user->is_paused;
+            known->skips_backup = known->skips_backup && user->skips_backup;
+            known->is_read_only = known->is_read_only && user->is_read_only;
             return ERR_OK;
         }
     }
@@ -125,6 +128,9 @@ static enum err render_volume(void *context, const struct fleet_row *row)
         json_out_field_u64(out, "group", row->kept.kept_ms);
     }
     render_volume_services(all, row->name);
+    TRY(api_fleet_render_volume_backup(
+        all->page, row->name, volume->home.node, clk_meta_date(volume->created_ms),
+        fleet_volume_skips_backup(buf_bytes(&all->users), row->name)));
     json_out_object_end(out);
     return ERR_OK;
 }

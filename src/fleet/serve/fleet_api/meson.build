@@ -1,1 +1,1 @@
-serve_sources += files('api_archives.c', 'api_artifacts.c', 'api_fleet.c', 'api_fleet_change.c', 'api_fleet_deploy.c', 'api_fleet_guard.c', 'api_fleet_rejection.c', 'api_fleet_render.c', 'api_secrets.c', 'api_tunnel.c', 'api_volumes.c', 'api_anonymous_volumes.c', 'fleet_api.c')
+serve_sources += files('api_archives.c', 'api_artifacts.c', 'api_fleet.c', 'api_fleet_change.c', 'api_fleet_deploy.c', 'api_fleet_guard.c', 'api_fleet_rejection.c', 'api_fleet_render.c', 'api_secrets.c', 'api_tunnel.c', 'api_volume_backup.c', 'api_volumes.c', 'api_anonymous_volumes.c', 'fleet_api.c')

@@ -89,8 +89,7 @@ void capture_set_timeout(struct captured_process *capture, clk_ns timeout)
     }
 }
 
-/* Returns the program's environment. The caller must free the array, but not the strings. */
-static const char **build_environment(const char *const *variables)
+const char **capture_build_environment(const char *const *variables)
 {
     size_t inherited = 0;
     size_t added = 0;
@@ -122,7 +121,7 @@ enum err capture_start(struct captured_process *capture, struct loop *loop,
     }
     *capture = (struct captured_process){
         .done = spec->done, .self = spec->self, .loop = loop, .fd = ends[0]};
-    const char **envp = build_environment(spec->variables);
+    const char **envp = capture_build_environment(spec->variables);
     const struct process_spec child = {.argv = spec->argv,
                                        .envp = envp,
                                        .output_fd = ends[1],

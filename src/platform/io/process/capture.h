@@ -42,6 +42,8 @@ struct captured_process {
     char tail[2 * CAPTURE_OUTPUT_KEPT];
 };
 
+/* Returns the environment of such a program. The caller frees the array, but not the strings. */
+const char **capture_build_environment(const char *const *variables);
 /* Starts the program. `spec` is needed only during the call. Errors are those of process_spawn. */
 ERR_CHECKED enum err capture_start(struct captured_process *capture, struct loop *loop,
                                    const struct capture_process_options *spec,

@@ -1,0 +1,106 @@
+/* Implements `flotilla backups status` and `flotilla backups list`. */
+#include "backups_cli/backups_cli.h"
+
+#include "fleet_cli/cli_volume.h"
+#include "grid/grid.h"
+#include "json_in/json_in.h"
+
+#include <stdio.h>
+
+static void add_verification_cell(struct grid *grid, const json_t *volume, const char *key)
+{
+    const json_t *verification = json_object_get(json_object_get(volume, key), "verification");
+    char age[TEXT_DURATION_MAX];
+    if (verification == NULL) {
+        grid_cell(grid, "-");
+    } else {
+        grid_cell(grid, "%s, %s ago",
+                  cli_fleet_field_is(verification, "result", "not_verified")
+                      ? "not verified"
+                      : client_text(verification, "result"),
+                  cli_fleet_format_age(cli_fleet_time_field(verification, "time"), age));
+    }
+}
+
+static int print_status(const struct cli_work *work, json_t *status, json_t *volumes)
+{
+    static const struct cli_column COLUMNS[] = {
+        {"VOLUME", "name", cli_field_cell},
+        {"NODE", "node", cli_field_cell},
+        {"LAST BACKUP", "backup", cli_volume_backup_cell},
+        {"VERIFICATION", "backup", add_verification_cell},
+    };
+    if (work->options.json) {
+        (void)json_object_set(status, "volumes", volumes);
+        return client_print_json(&work->client, status);
+    }
+    if (json_is_true(json_object_get(status, "scheduled"))) {
+        CLIENT_TRY(offsite_print_status(work, status));
+    } else {
+        offsite_print("No backups are scheduled. Turn them on with flotilla backups schedule.");
+    }
+    if (json_array_size(volumes) == 0) {
+        return CLIENT_OK;
+    }
+    (void)putchar('\n');
+    return cli_print_columns(work, COLUMNS, COUNT_OF(COLUMNS), volumes);
+}
+
+int backups_show_status(const struct cli_work *work)
+{
+    json_t *status = NULL;
+    json_t *response = NULL;
+    CLIENT_TRY(client_json(&work->client, BYTES_LITERAL(OFFSITE_STATUS), &status));
+    int code = client_json(&work->client, BYTES_LITERAL(CLI_VOLUMES), &response);
+    if (code == CLIENT_OK) {
+        json_t *volumes = json_object_get(response, "volumes");
+        json_t *anonymous = json_object_get(response, CLI_ANONYMOUS_VOLUMES);
+        for (size_t i = 0; i < json_array_size(anonymous); i++) {
+            if (json_is_true(json_object_get(json_array_get(anonymous, i), "has_data"))) {
+                (void)json_array_append(volumes, json_array_get(anonymous, i));
+            }
+        }
+        code = print_status(work, status, volumes);
+    }
+    json_decref(status);
+    json_decref(response);
+    return code;
+}
+
+static const char *volumes_of(struct offsite_command_context *o, const json_t *backup)
+{
+    const char *names = "";
+    JSON_IN_FOREACH (tag, json_object_get(backup, "tags")) {
+        if (bytes_has_prefix(json_in_text(tag), BYTES_LITERAL(OFFSITE_VOLUME_TAG))) {
+            names = offsite_sprintf(o, "%s, %s", names,
+                                    json_string_value(tag) + strlen(OFFSITE_VOLUME_TAG));
+        }
+    }
+    return names[0] != '\0' ? names + 2 : "-";
+}
+
+static int add_backups_of_repository(struct offsite_command_context *o, void *grid)
+{
+    json_t *backups = NULL;
+    CLIENT_TRY(offsite_list_snapshots_by_tag(o, OFFSITE_TAG, &backups));
+    JSON_IN_FOREACH (backup, backups) {
+        grid_cell(grid, "%s", client_text(backup, "short_id"));
+        grid_cell(grid, "%s", offsite_format_age(o, client_text(backup, "time")));
+        grid_cell(grid, "%s", offsite_has_tag(backup, "incomplete") ? "incomplete" : "complete");
+        grid_cell(grid, "%s", offsite_is_cluster_location(o) ? offsite_where(o) : "off-site");
+        grid_cell(grid, "%s", offsite_cluster_of(backup));
+        grid_cell(grid, "%s", volumes_of(o, backup));
+    }
+    return CLIENT_OK;
+}
+
+int backups_list(struct offsite_command_context *o)
+{
+    static const char *const HEADINGS[] = {"BACKUP", "FINISHED", "STATE",
+                                           "WHERE",  "CLUSTER",  "VOLUMES"};
+    struct grid grid;
+    grid_init(&grid, COUNT_OF(HEADINGS), HEADINGS);
+    const int code = offsite_for_each_repository(o, add_backups_of_repository, &grid);
+    CLIENT_TRY(cli_print_grid(o->work, &grid));
+    return code;
+}

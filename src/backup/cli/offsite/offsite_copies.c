@@ -1,0 +1,480 @@
+/* The location "cluster:", in which each node can host a repository, and the choice among
+ * repositories (ADR 0178).
+ *
+ * Invariants:
+ *   1. All volumes of a node go to the same repository, so one backup has all volumes of a service.
+ *   2. A volume that cannot be read stays with the repository that has its last backup, which keeps
+ *      that data in each new backup.
+ *   3. The copies are removed only after a complete off-site backup. */
+#include "offsite/offsite.h"
+
+#include "crc/crc32c.h"
+#include "file/file.h"
+#include "fleet_cli/cli_volume.h"
+#include "json_in/json_in.h"
+#include "secret_store/secret_store.h"
+#include "tunnel_client/tunnel_client.h"
+
+#include <errno.h>
+#include <stdio.h>
+#include <sys/file.h>
+#include <unistd.h>
+
+static bool is_true(const json_t *object, const char *key)
+{
+    return json_is_true(json_object_get(object, key));
+}
+
+static const char *copies_password(const struct offsite_command_context *o)
+{
+    return client_text(o->node, "copies_password");
+}
+
+bool offsite_is_cluster_location(const struct offsite_command_context *o)
+{
+    return cli_fleet_field_is(o->repository, "repository", BACKUP_CLUSTER_LOCATION);
+}
+
+/* The ID follows from the password, so that a new password never meets an old repository. */
+static unsigned repository_id(const struct offsite_command_context *o)
+{
+    return crc32c(0, copies_password(o), strlen(copies_password(o)));
+}
+
+const char *offsite_copies_sftp_option(struct offsite_command_context *o)
+{
+    return offsite_sprintf(o, "--option=sftp.command=/proc/%d/exe " BACKUP_RELAY_FLAG " %u %u",
+                           (int)getpid(), cli_fleet_uint_field(o->repository, "node_id"),
+                           repository_id(o));
+}
+
+const char *offsite_where(struct offsite_command_context *o)
+{
+    char location[BACKUP_LOCATION_MAX];
+    backup_location_redact(bytes_of_str(client_text(o->repository, "repository")), location);
+    return offsite_sprintf(
+        o, "%s", offsite_is_cluster_location(o) ? client_text(o->repository, "node") : location);
+}
+
+/* ---- the nodes' repositories ----------------------------------------------------------------- */
+
+/* Runs an action of BACKUP_COPIES_TUNNEL. Returns its response, or NULL after printing an error. */
+static json_t *request_of_host(struct offsite_command_context *o, const json_t *host,
+                               const char *action)
+{
+    struct tunnel_client *tunnel = NULL;
+    char argument[32];
+    const int len = snprintf(argument, sizeof(argument), "%s%c%u", action, 0, repository_id(o));
+    if (tunnel_client_open(o->client, cli_fleet_uint_field(host, "id"), BACKUP_COPIES_TUNNEL,
+                           bytes_of(argument, (size_t)len + 1), &tunnel) != CLIENT_OK) {
+        return NULL;
+    }
+    json_t *response =
+        offsite_keep_json_until_exit(o, json_loadfd(tunnel_client_fd(tunnel), 0, NULL));
+    return tunnel_client_finish(tunnel) == CLIENT_OK ? response : NULL;
+}
+
+/* Lists the members that respond, in the order of their IDs, with "exists" and "is_full". */
+static int list_hosts(struct offsite_command_context *o, json_t **ret_hosts, bool *ret_has_all)
+{
+    json_t *table = NULL;
+    json_t *hosts = offsite_keep_json_until_exit(o, json_array());
+    CLIENT_TRY(offsite_api_get_json(o, OFFSITE_MEMBERS, &table));
+    *ret_has_all = true;
+    JSON_IN_FOREACH (member, json_object_get(table, "members")) {
+        json_t *host = cli_fleet_field_is(member, "state", "alive")
+                           ? request_of_host(o, member, "describe")
+                           : NULL;
+        if (host != NULL) {
+            (void)json_object_set(host, "id", json_object_get(member, "id"));
+            (void)json_object_set(host, "name", json_object_get(member, "name"));
+            (void)json_array_append(hosts, host);
+        } else if (!cli_fleet_field_is(member, "state", "left")) {
+            *ret_has_all = false;
+            (void)client_fail(o->client, CLIENT_OK,
+                              "warning: %s is unreachable, and so are any backups on it",
+                              client_text(member, "name"));
+        }
+    }
+    *ret_hosts = hosts;
+    return CLIENT_OK;
+}
+
+/* Makes a copy of `o` for the repository of `host`, with an empty private directory. */
+static int enter_host(struct offsite_command_context *o, const json_t *host,
+                      struct offsite_command_context *ret_context)
+{
+    json_t *repository = offsite_keep_json_until_exit(
+        o, json_pack("{s:s,s:s,s:O,s:O}", "repository", BACKUP_CLUSTER_LOCATION, "password",
+                     copies_password(o), "node_id", json_object_get(host, "id"), "node",
+                     json_object_get(host, "name")));
+    (void)json_object_update_missing(repository,
+                                     offsite_is_cluster_location(o) ? o->repository : NULL);
+    *ret_context = *o;
+    ret_context->repository = repository;
+    const char *dir = offsite_sprintf(o, "%s/%zu", o->dir, json_array_size(o->owned));
+    return bytes_to_cstr(bytes_of_str(dir), ret_context->dir, sizeof(o->dir)) == ERR_OK &&
+                   mkdir(dir, 0700) == 0
+               ? CLIENT_OK
+               : cli_backup_unwritten(o->client, dir, strerrordesc_np(errno));
+}
+
+static int run_on_host(struct offsite_command_context *o, const json_t *host,
+                       offsite_repository_fn *visit, void *context)
+{
+    struct offsite_command_context on_host;
+    struct err_note note = {{0}};
+    CLIENT_TRY(enter_host(o, host, &on_host));
+    const int code = visit(&on_host, context);
+    (void)file_tree_remove(on_host.dir, &note);
+    return code;
+}
+
+int offsite_for_each_repository(struct offsite_command_context *o, offsite_repository_fn *visit,
+                                void *context)
+{
+    json_t *hosts = NULL;
+    bool has_all = false;
+    int code = offsite_is_cluster_location(o) ? CLIENT_OK : visit(o, context);
+    if (copies_password(o)[0] != '\0') {
+        CLIENT_TRY(list_hosts(o, &hosts, &has_all));
+    }
+    JSON_IN_FOREACH (host, hosts) {
+        const int result = is_true(host, "exists") ? run_on_host(o, host, visit, context) : code;
+        code = code != CLIENT_OK ? code : result;
+    }
+    return code;
+}
+
+/* ---- choosing a backup ----------------------------------------------------------------------- */
+
+struct backup_search {
+    const char *const *volumes;
+    size_t count;
+    json_t *repository; /* of the best backup so far */
+    const char *id;
+    uint64_t time_ms;
+};
+
+/* Returns the time of the oldest wanted data in the backup, or 0 if the backup lacks some. */
+static uint64_t time_of_wanted_data(struct offsite_command_context *o,
+                                    const struct backup_search *search, const json_t *backup)
+{
+    json_t *index = NULL;
+    uint64_t time_ms = cli_fleet_time_field(backup, "time");
+    if (o->options->backup != NULL) {
+        return bytes_has_prefix(bytes_of_str(client_text(backup, "id")),
+                                bytes_of_str(o->options->backup))
+                   ? time_ms
+                   : 0;
+    }
+    for (size_t i = 0; i < search->count; i++) {
+        const char *name = search->volumes[i];
+        if (!offsite_has_tag(backup, offsite_sprintf(o, OFFSITE_VOLUME_TAG "%s", name)) ||
+            (index == NULL &&
+             offsite_read_backup_index(o, client_text(backup, "short_id"), &index) != CLIENT_OK)) {
+            return 0;
+        }
+        const json_t *part = json_object_get(json_object_get(index, "volumes"), name);
+        time_ms = min_u64(time_ms, cli_fleet_time_field(part, "time"));
+    }
+    return time_ms;
+}
+
+static int search_repository(struct offsite_command_context *o, void *context)
+{
+    struct backup_search *search = context;
+    json_t *backups = NULL;
+    CLIENT_TRY(offsite_list_snapshots_by_tag(o, OFFSITE_TAG, &backups));
+    JSON_IN_FOREACH (backup, backups) {
+        /* An off-site repository may be shared with other clusters. */
+        const bool is_own = offsite_is_cluster_location(o) || o->options->backup != NULL ||
+                            strcmp(offsite_cluster_of(backup), o->cluster_id) == 0;
+        const uint64_t time_ms = is_own ? time_of_wanted_data(o, search, backup) : 0;
+        if (time_ms > search->time_ms) {
+            search->repository = o->repository;
+            search->id = client_text(backup, "short_id");
+            search->time_ms = time_ms;
+        }
+        if (time_ms > 0) {
+            break;
+        }
+    }
+    return CLIENT_OK;
+}
+
+int offsite_select_backup(struct offsite_command_context *o, const char *own_cluster,
+                          const char *const *volumes, size_t count, const char **ret_id)
+{
+    struct backup_search search = {.volumes = volumes, .count = count};
+    json_t *status = NULL;
+    if (copies_password(o)[0] == '\0' ||
+        (o->options->cluster != NULL && !offsite_is_cluster_location(o))) {
+        return offsite_choose_backup(o, own_cluster, ret_id);
+    }
+    if (o->options->backup != NULL || o->options->cluster != NULL) {
+        if (o->options->cluster != NULL || strlen(o->options->backup) < OFFSITE_ID_LEN) {
+            return cli_usage(o->work->call, "choose a backup on the nodes with --backup and an ID "
+                                            "from flotilla backups list");
+        }
+    }
+    CLIENT_TRY(offsite_api_get_json(o, OFFSITE_STATUS, &status));
+    o->cluster_id = client_text(status, "cluster_id");
+    /* A repository that cannot be read has printed its error, and another one may do. */
+    (void)offsite_for_each_repository(o, search_repository, &search);
+    if (search.id == NULL) {
+        (void)client_fail(o->client, CLIENT_FAILED, "no reachable node has %s",
+                          o->options->backup != NULL ? "the backup that --backup names"
+                          : count == 0               ? "a backup"
+                          : count == 1 ? offsite_sprintf(o, "a backup of volume %s", volumes[0])
+                                       : "one backup with all of these volumes; volumes of "
+                                         "different nodes need separate commands");
+        return client_next(CLIENT_FAILED, "flotilla backups list shows the backups");
+    }
+    o->repository = search.repository;
+    *ret_id = search.id;
+    return CLIENT_OK;
+}
+
+/* ---- taking backups -------------------------------------------------------------------------- */
+
+static struct bytes zone_of(const json_t *nodes, uint64_t id)
+{
+    struct bytes labels = bytes_of_str(client_text(cli_row(nodes, "id", id), "labels"));
+    for (struct bytes label; text_next_item(&labels, &label);) {
+        if (bytes_has_prefix(label, BYTES_LITERAL("zone="))) {
+            return label;
+        }
+    }
+    return BYTES_LITERAL("");
+}
+
+/* Returns the ID of the host for a volume. Among equally good hosts, that is the one whose ID
+ * follows that of the volume's node, so the choice is stable and the copies are spread evenly. */
+static uint64_t choose_host(const json_t *hosts, const json_t *nodes, const json_t *volume)
+{
+    const uint64_t home = client_number(volume, "node_id");
+    const uint64_t last = client_number(json_object_get(volume, "backup"), "node_id");
+    uint64_t best = 0;
+    int best_rank = -1;
+    if (!cli_fleet_field_is(volume, "state", "ready") && cli_row(hosts, "id", last) != NULL) {
+        return last;
+    }
+    JSON_IN_FOREACH (host, hosts) {
+        const uint64_t id = client_number(host, "id");
+        const int rank =
+            (id != home ? 8 : 0) + (is_true(host, "exists") || !is_true(host, "is_full") ? 4 : 0) +
+            (!bytes_eq(zone_of(nodes, id), zone_of(nodes, home)) ? 2 : 0) + (id > home ? 1 : 0);
+        best = rank > best_rank ? id : best;
+        best_rank = rank > best_rank ? rank : best_rank;
+    }
+    return best;
+}
+
+/* Adds the object "volumes" to each host that gets a backup. A repository without volumes gets one
+ * too, so that its old backups expire. */
+static int assign_volumes(struct offsite_command_context *o, json_t *hosts)
+{
+    static const char *const LISTS[] = {"volumes", CLI_ANONYMOUS_VOLUMES};
+    json_t *volumes = NULL;
+    json_t *nodes = NULL;
+    bool is_any_used = false;
+    CLIENT_TRY(offsite_api_get_json(o, CLI_VOLUMES, &volumes));
+    CLIENT_TRY(offsite_api_get_json(o, "/v1/fleet/nodes", &nodes));
+    for (size_t i = 0; i < json_array_size(hosts); i++) {
+        json_t *host = json_array_get(hosts, i);
+        json_t *names = offsite_keep_json_until_exit(o, json_object());
+        for (size_t k = 0; k < COUNT_OF(LISTS); k++) {
+            JSON_IN_FOREACH (volume, json_object_get(volumes, LISTS[k])) {
+                if (choose_host(hosts, json_object_get(nodes, "nodes"), volume) ==
+                    client_number(host, "id")) {
+                    (void)json_object_set(names, client_text(volume, "name"), json_true());
+                }
+            }
+        }
+        if (json_object_size(names) > 0 || is_true(host, "exists") ||
+            (!is_any_used && i + 1 == json_array_size(hosts))) {
+            (void)json_object_set(host, "volumes", names);
+            is_any_used = true;
+        }
+    }
+    return CLIENT_OK;
+}
+
+/* Deletes the older half of the backups. Fails if the retention must keep all of them. */
+static int expire_older_half(struct offsite_command_context *o, void *context)
+{
+    json_t *before = NULL;
+    json_t *after = NULL;
+    json_t *index = NULL;
+    json_t *status = NULL;
+    (void)context;
+    (void)json_object_set(o->repository, "is_short_of_space", json_true());
+    CLIENT_TRY(offsite_api_get_json(o, OFFSITE_STATUS, &status));
+    o->cluster_id = client_text(status, "cluster_id");
+    CLIENT_TRY(offsite_list_snapshots_by_tag(o, OFFSITE_TAG, &before));
+    offsite_print("%s is short of disk space, so its older backups expire early.",
+                  offsite_where(o));
+    /* The interrupted backup has left its lock, and data that no backup needs. */
+    const struct offsite_child_process_spec unlock =
+        offsite_restic_child_spec(o, OFFSITE_ARGS("unlock", "--quiet"));
+    const struct offsite_child_process_spec prune =
+        offsite_restic_child_spec(o, OFFSITE_ARGS("prune", "--quiet"));
+    CLIENT_TRY(offsite_run_child(o, &unlock));
+    CLIENT_TRY(offsite_run_child(o, &prune));
+    CLIENT_TRY(json_array_size(before) > 1 ? CLIENT_OK : CLIENT_FAILED);
+    const char *newest = client_text(json_array_get(before, 0), "short_id");
+    struct offsite_options *options = offsite_alloc(o, sizeof(*options));
+    CLIENT_TRY(offsite_read_backup_index(o, newest, &index));
+    *options = *o->options;
+    o->options = options;
+    for (options->keep = json_array_size(before) / 2; options->keep > 0; options->keep /= 2) {
+        CLIENT_TRY(offsite_delete_old_backups(o, index, newest));
+        CLIENT_TRY(offsite_list_snapshots_by_tag(o, OFFSITE_TAG, &after));
+        if (json_array_size(after) < json_array_size(before)) {
+            return CLIENT_OK;
+        }
+    }
+    return CLIENT_FAILED;
+}
+
+static int back_up_to_host(struct offsite_command_context *o, void *context)
+{
+    const json_t *host = context;
+    const json_t *state = request_of_host(o, host, "prepare");
+    const struct offsite_child_process_spec init =
+        offsite_restic_child_spec(o, OFFSITE_ARGS("init", "--quiet"));
+    if (state == NULL) {
+        return CLIENT_FAILED;
+    }
+    CLIENT_TRY(is_true(state, "exists") ? CLIENT_OK : offsite_run_child(o, &init));
+    (void)json_object_set(o->repository, "is_short_of_space", json_object_get(host, "was_full"));
+    o->volume_names = json_object_get(host, "volumes");
+    return offsite_backup(o);
+}
+
+static int back_up_within_budget(struct offsite_command_context *o, json_t *host)
+{
+    const char *name = client_text(host, "name");
+    offsite_print("Backing up to %s", name);
+    while (run_on_host(o, host, back_up_to_host, host) != CLIENT_OK) {
+        if (!is_true(request_of_host(o, host, "prepare"), "is_full")) {
+            return CLIENT_FAILED;
+        }
+        if (run_on_host(o, host, expire_older_half, NULL) != CLIENT_OK) {
+            return client_fail(o->client, CLIENT_FAILED,
+                               "%s has no disk space for another backup: free some space there, or "
+                               "schedule off-site backups",
+                               name);
+        }
+        (void)json_object_set(host, "was_full", json_true());
+    }
+    return CLIENT_OK;
+}
+
+static int back_up_to_nodes(struct offsite_command_context *o)
+{
+    json_t *hosts = NULL;
+    bool has_all = false;
+    const char *failed = "";
+    CLIENT_TRY(list_hosts(o, &hosts, &has_all));
+    CLIENT_TRY(json_array_size(hosts) > 0 ? assign_volumes(o, hosts) : CLIENT_FAILED);
+    for (size_t i = 0; i < json_array_size(hosts); i++) {
+        json_t *host = json_array_get(hosts, i);
+        if (json_object_get(host, "volumes") == NULL) {
+            continue;
+        }
+        if (back_up_within_budget(o, host) != CLIENT_OK) {
+            failed = offsite_sprintf(o, "%s, %s", failed, client_text(host, "name"));
+        } else {
+            (void)json_object_del(o->repository, "logs"); /* one copy of the logs is enough */
+        }
+    }
+    if (json_array_size(hosts) == 1) {
+        offsite_print("There is no second copy: the backup is on the same machine as the volumes.");
+    }
+    return failed[0] == '\0'
+               ? CLIENT_OK
+               : client_fail(o->client, CLIENT_FAILED,
+                             "the backup to %s has failed or is incomplete", failed + 2);
+}
+
+/* If a node is unreachable, the password stays, and the next backup tries again. */
+static void remove_copies(struct offsite_command_context *o)
+{
+    json_t *hosts = NULL;
+    bool has_all = false;
+    (void)list_hosts(o, &hosts, &has_all);
+    JSON_IN_FOREACH (host, hosts) {
+        has_all = request_of_host(o, host, "remove") != NULL && has_all;
+    }
+    if (has_all && client_do(o->client, HTTP1_METHOD_DELETE,
+                             BYTES_LITERAL(OFFSITE_SECRETS SECRET_STORE_COPIES_PATH),
+                             bytes_of(NULL, 0)) == CLIENT_OK) {
+        offsite_print("Removed the copies on the nodes, which the off-site backup replaces.");
+    }
+}
+
+int offsite_back_up_to_location(struct offsite_command_context *o)
+{
+    const int lock = open(client_text(o->node, "lock_file"), O_RDONLY | O_CLOEXEC);
+    if (lock >= 0 && flock(lock, LOCK_EX | LOCK_NB) != 0) {
+        offsite_print("Waiting for the backup that is in progress");
+        (void)flock(lock, LOCK_EX);
+    }
+    const int code = offsite_is_cluster_location(o) ? back_up_to_nodes(o) : offsite_backup(o);
+    if (code == CLIENT_OK && !offsite_is_cluster_location(o) && copies_password(o)[0] != '\0') {
+        remove_copies(o);
+    }
+    if (lock >= 0) {
+        (void)close(lock);
+    }
+    return code;
+}
+
+/* ---- the volumes' records -------------------------------------------------------------------- */
+
+/* Takes `result`. A cluster below feature level 5 has no records, which is no error. */
+static void put_record(struct offsite_command_context *o, const char *kind, const char *volume,
+                       json_t *result)
+{
+    struct http_reply reply = {.status = 0};
+    struct err_note note = {{0}};
+    const char *target = offsite_sprintf(o, OFFSITE_STATUS "/%s/%s", kind, volume);
+    const struct bytes body = offsite_json_text(o, offsite_keep_json_until_exit(o, result));
+    const enum err err =
+        client_try(o->client, HTTP1_METHOD_PUT, bytes_of_str(target), body, &reply, &note);
+    if (reply.status != 200 && reply.status != 404 && reply.status != 501) {
+        (void)client_fail(o->client, CLIENT_OK,
+                          "warning: the cluster has not recorded the %s of volume %s", kind,
+                          volume);
+    }
+    if (err == ERR_OK) {
+        http_reply_done(&reply);
+    }
+}
+
+void offsite_record_backup(struct offsite_command_context *o, const json_t *index, const char *id)
+{
+    json_t *parts = json_object_get(index, "volumes");
+    for (void *at = json_object_iter(parts); at != NULL; at = json_object_iter_next(parts, at)) {
+        const json_t *part = json_object_iter_value(at);
+        if (cli_fleet_time_field(part, "time") < cli_fleet_time_field(index, "time")) {
+            continue; /* the part is that of an earlier backup */
+        }
+        put_record(o, "backup", json_object_iter_key(at),
+                   json_pack("{s:s,s:s,s:s,s:I,s:b,s:b}", "time", client_text(part, "time"), "id",
+                             id, "where", offsite_where(o), "node_id",
+                             (json_int_t)client_number(o->repository, "node_id"), "consistent",
+                             !json_is_false(json_object_get(part, "consistent")), "short_of_space",
+                             is_true(o->repository, "is_short_of_space")));
+    }
+}
+
+void offsite_record_verification(struct offsite_command_context *o, const char *volume,
+                                 const char *id, const char *result, const char *detail)
+{
+    put_record(o, "verification", volume,
+               json_pack("{s:s,s:s,s:s,s:o*}", "time", offsite_format_current_time(o), "id", id,
+                         "result", result, "detail", json_string(detail)));
+}

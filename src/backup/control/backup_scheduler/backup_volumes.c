@@ -1,0 +1,94 @@
+/* Finds the volumes that lack a good backup. See backup_volumes_priv.h. */
+#include "backup_scheduler/backup_volumes_priv.h"
+
+#include "clk/clk_now.h"
+#include "crc/crc32c.h"
+#include "fleet/fleet_volume.h"
+#include "fleet/fleet_volume_backup.h"
+#include "member/member.h"
+#include "text/text.h"
+
+struct volume_walk {
+    struct table_txn *txn;
+    struct backup_volume_survey *survey;
+    struct buf claims; /* array of struct fleet_service_volume_claim */
+    size_t member_count;
+    uint32_t members_hash;
+};
+
+static enum err add_claim(void *context, const struct fleet_service_volume_claim *claim)
+{
+    return buf_append(context, bytes_of(claim, sizeof(*claim)));
+}
+
+static enum err count_member(void *context, const struct member *member)
+{
+    struct volume_walk *walk = context;
+    walk->member_count++;
+    if (member->state == MEMBER_ALIVE) {
+        walk->members_hash = crc32c(walk->members_hash, &member->node, sizeof(member->node));
+    }
+    return ERR_OK;
+}
+
+static void add_problems(const struct volume_walk *walk, struct bytes volume,
+                         const struct fleet_backup_result *taken, enum fleet_backup_state state)
+{
+    char time[25] = "none";
+    struct problem problem = {.part = volume};
+    if (state != FLEET_BACKUP_NONE && state != FLEET_BACKUP_NODE_REMOVED) {
+        text_utc(taken->time_ms, time);
+    }
+    problem.params[0] = (struct problem_param)PROBLEM_STRING("succeeded", time);
+    problem.params[1] = (struct problem_param)PROBLEM_BYTES("where", taken->detail);
+    if (state == FLEET_BACKUP_NONE || state == FLEET_BACKUP_NODE_REMOVED ||
+        taken->time_ms < walk->survey->oldest_recent_ms) {
+        problem.code = PROBLEM_VOLUME_NOT_BACKED_UP;
+    } else if (!taken->is_consistent) {
+        problem.code = PROBLEM_VOLUME_BACKUP_INCONSISTENT;
+    } else if (state == FLEET_BACKUP_SAME_NODE && walk->member_count > 1) {
+        problem.code = PROBLEM_VOLUME_BACKUP_SAME_NODE;
+    } else if (taken->is_short_of_space) {
+        problem.code = PROBLEM_BACKUP_SPACE_LOW;
+    } else {
+        return;
+    }
+    problem_add(walk->survey->found, &problem);
+}
+
+static enum err survey_volume(void *context, const struct fleet_row *row)
+{
+    struct volume_walk *walk = context;
+    struct backup_volume_survey *survey = walk->survey;
+    struct fleet_backup_result taken;
+    enum fleet_backup_state state = FLEET_BACKUP_NONE;
+    if (survey->volume_count++ == 0) {
+        TRY(fleet_each_volume_user(walk->txn, add_claim, &walk->claims));
+        TRY(member_each(walk->txn, count_member, walk));
+    }
+    if (row->volume.home.id == 0 ||
+        fleet_volume_skips_backup(buf_bytes(&walk->claims), row->name)) {
+        return ERR_OK;
+    }
+    TRY(fleet_backup_result_get(walk->txn, FLEET_BACKUP_TAKEN, row->name,
+                                clk_meta_date(row->volume.created_ms), &taken));
+    TRY(fleet_backup_state_get(walk->txn, &taken, row->volume.home.node, &state));
+    if (state != FLEET_BACKUP_SEPARATE &&
+        (state != FLEET_BACKUP_SAME_NODE || walk->member_count > 1)) {
+        const uint32_t seed = survey->unprotected_hash ^ (walk->members_hash >> 1);
+        survey->unprotected_hash = crc32c(seed, row->name.data, row->name.len) | 1;
+    }
+    if (survey->found != NULL) {
+        add_problems(walk, row->name, &taken, state);
+    }
+    return ERR_OK;
+}
+
+enum err backup_volumes_survey(struct table_txn *txn, struct backup_volume_survey *survey)
+{
+    struct volume_walk walk = {.txn = txn, .survey = survey};
+    buf_init(&walk.claims, SIZE_MAX);
+    const enum err err = fleet_each_row(txn, FLEET_VOLUME, BYTES_LITERAL(""), survey_volume, &walk);
+    buf_done(&walk.claims);
+    return err;
+}

@@ -1,0 +1,156 @@
+#!/usr/bin/env python3
+"""Backups that are stored on the cluster's own nodes, and the verbs that run on a node.
+
+The cases are one story, in this order. Usage: copies_test.py PROGRAM. Needs restic.
+"""
+
+import json
+import os
+import pathlib
+import pty
+import shutil
+import struct
+import subprocess
+import sys
+from typing import Any
+
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / "lib"))
+import crashes  # noqa: E402
+import rig  # noqa: E402
+from fleet_rig import Fleet, FleetNode  # noqa: E402
+from rig import check, wait_until  # noqa: E402
+
+PROGRAM = str(pathlib.Path(sys.argv[1]).resolve())
+fleet: Fleet = Fleet(PROGRAM, 3, lambda number: {"secret_file": fleet.root / "secret"})
+
+
+def node(number: int) -> FleetNode:
+    found: FleetNode = fleet.nodes[number - 1]
+    return found
+
+
+def command(*args: str) -> list[str]:
+    return [PROGRAM, *args, "--addr", f"127.0.0.1:{node(1).http}"]
+
+
+def flotilla(*args: str, code: int = 0) -> str:
+    """Runs without a PATH, so restic can only have run on a node."""
+    done = subprocess.run(command(*args), capture_output=True, text=True, timeout=600, stdin=subprocess.DEVNULL, check=False,
+                          env={**crashes.environment(), "PATH": "/nonexistent"})
+    check(done.returncode == code, f"{args} exited with {done.returncode}:\n{done.stdout}{done.stderr}")
+    return done.stdout + done.stderr
+
+
+def backup_of(volume: str) -> dict[str, Any]:
+    return dict(next(row for row in node(1).api("GET", "volumes")["volumes"] if row["name"] == volume)["backup"])
+
+
+def deploy(name: str, number: int, **keys: object) -> None:
+    variable = f"$VOLUME_{name.upper()}"
+    fleet.deploy(name, listen="none", volumes=[name], place={"require": [f"node={node(number).status()['node']['name']}"]},
+                 run=f"[ -e {variable}/row ] || echo first >{variable}/row; exec sleep 9999",
+                 health={"ready": {"run": f"test -s {variable}/row"}}, **keys)
+    fleet.wait_ready(name, 1)
+
+
+def in_service(name: str, line: str) -> str:
+    return subprocess.run([*command("exec", name), "--", "sh", "-c", line], capture_output=True, text=True, timeout=60, check=True,
+                          stdin=subprocess.DEVNULL, env=crashes.environment()).stdout
+
+
+def through_tunnel(kind: str, args: list[str], data: bytes = b"") -> bytes:
+    """Sends `data` to node 2, and returns all that it responds with."""
+    key = {"X-Flotilla-Key": (node(1).directory / "fleet.key").read_text().split()[0]}
+    opened = rig.ask(node(1).http, "POST", f"/v1/fleet/tunnels/2/{kind}", "".join(f"{arg}\0" for arg in args), key)
+    target = f"/v1/fleet/tunnels/2/{opened.json()['tunnel']}"
+    if data:
+        rig.ask(node(1).http, "PUT", target, data, key)
+        rig.ask(node(1).http, "PUT", f"{target}?offset={len(data)}", b"", key)
+    received = b""
+    while piece := rig.ask(node(1).http, "GET", f"{target}?offset={len(received)}", None, key):
+        check(piece.status == 200, piece.text())
+        if not piece.body:
+            break
+        received += piece.body
+    return received
+
+
+def a_volume_without_a_backup_is_shown() -> None:
+    wait_until("the cluster has feature level 5", lambda: node(1).status()["level"]["level"] >= 5, 60)
+    deploy("rows", 1)
+    deploy("cache", 1, backup={"skip": True})
+    check([backup_of(name)["state"] for name in ("rows", "cache")] == ["none", "skipped"], node(1).api("GET", "volumes"))
+    check("Last backup of volume rows: none" in flotilla("status"), flotilla("status"))
+    check("no backups are scheduled" in flotilla("backups", "now", code=1), "a backup ran without a location")
+
+
+def the_schedule_copies_a_volume_to_the_next_node() -> None:
+    flotilla("backups", "schedule", "--cron", "@yearly")
+
+    def result() -> Any:
+        status = json.loads(flotilla("backups", "status", "--json"))
+        return (status["succeeded"] or status["error"]) and status
+
+    status = wait_until("the backup ends", result, 600, 0.5)
+    check(status["error"] == "" and status["repository"] == "cluster:", status)
+    wait_until("the backup is recorded", lambda: backup_of("rows")["state"] == "separate")
+    check(backup_of("rows")["node_id"] == 2, backup_of("rows"))
+    check(f"ago on {backup_of('rows')['where']}" in flotilla("volume", "ls"), flotilla("volume", "ls"))
+    check(backup_of("rows")["id"] in flotilla("backups", "list"), "the backup is not listed")
+
+
+def a_node_accepts_no_file_name_and_no_other_command() -> None:
+    for args in (["list", "", f"--key={fleet.root}/secret", "--"], ["list", "", "--token-file", f"{fleet.root}/secret", "--"],
+                  ["list", "", "--addr=127.0.0.1:1", "--"], ["unschedule", "", "--"]):
+        check(b"does not accept" in through_tunnel("backup-command", args), args)
+
+    repository = next((node(2).directory / "backup-copies").iterdir()).name
+    for path, response_type in (("/config", 105), ("../../wal", 101), ("../..", 101), (str(fleet.root / "secret"), 101)):
+        stat = struct.pack(">BII", 17, 1, len(path)) + path.encode()
+        response = through_tunnel("backup-copies", ["serve", repository], struct.pack(">I", len(stat)) + stat)
+        check(response[4] == response_type, (path, response))
+
+
+def a_question_reaches_the_terminal() -> None:
+    in_service("rows", "echo second >$VOLUME_ROWS/row")
+    terminal, inner = pty.openpty()
+    with subprocess.Popen(command("backups", "restore", "rows"), stdin=inner, stdout=inner, stderr=inner, env=crashes.environment()) as restore:
+        os.close(inner)
+        shown = b""
+        while b"[y/N]" not in shown:
+            shown += os.read(terminal, 4096)
+        os.write(terminal, b"n\n")
+        check(restore.wait(120) == 1, shown)
+    os.close(terminal)
+    check(in_service("rows", "cat $VOLUME_ROWS/row") == "second\n", "a declined restore has changed the volume")
+
+
+def the_copies_outlast_the_schedule() -> None:
+    flotilla("backups", "unschedule")
+    check(json.loads(flotilla("backups", "status", "--json"))["was_scheduled"], "cluster up would turn the schedule on again")
+    flotilla("backups", "restore", "rows", "--yes")
+    fleet.wait_ready("rows", 1)
+    check(in_service("rows", "cat $VOLUME_ROWS/row") == "first\n", "the volume was not restored")
+
+
+def another_node_gets_the_copy_while_the_first_is_down() -> None:
+    node(2).kill()
+    wait_until("node 2 is unreachable", lambda: [row["state"] for row in node(1).members()] == ["alive", "unseen", "alive"], 120, 0.2)
+    flotilla("backups", "now")
+    wait_until("the backup is recorded", lambda: backup_of("rows")["node_id"] == 3)
+
+
+if __name__ == "__main__":
+    if not shutil.which("restic"):
+        sys.exit(rig.skip_all("needs restic"))
+    subprocess.run([PROGRAM, "secret", "new", fleet.root / "secret"], check=True, capture_output=True)
+    with fleet:
+        failed = rig.run_cases([
+            a_volume_without_a_backup_is_shown,
+            the_schedule_copies_a_volume_to_the_next_node,
+            a_node_accepts_no_file_name_and_no_other_command,
+            a_question_reaches_the_terminal,
+            the_copies_outlast_the_schedule,
+            another_node_gets_the_copy_while_the_first_is_down,
+        ])
+    sys.exit(failed)
