@@ -17,7 +17,7 @@ from rig import check, wait_until  # noqa: E402
 
 ORDERS = 12
 BOOKS = [{"orders": ORDERS, "bills": ORDERS, "cents": ORDERS * 450}]
-# As in docs/guides/offsite-backups.md.
+# As in docs/guides/backups.md.
 BACKUP = """    backup:
       dump: pg_dump --username shop shop
       restore: psql --username shop --single-transaction --set ON_ERROR_STOP=1 --file - shop
