@@ -10,8 +10,8 @@
 #include "shim/exec.h"
 #include "tunnel_client/tunnel_client.h"
 
-#include <errno.h>
 #include <poll.h>
+#include <pthread.h>
 #include <pty.h>
 #include <signal.h>
 #include <stdio.h>
@@ -175,31 +175,45 @@ static int run_session(int argc, char **argv)
                            code >= 0 ? "" : "the command was interrupted on its node");
 }
 
+static void copy_until_end(int from, int to)
+{
+    uint8_t *chunk = mem_alloc(EXEC_BODY_MAX);
+    ssize_t got = 0;
+    while ((got = read(from, chunk, EXEC_BODY_MAX)) > 0 &&
+           file_write_fd(to, bytes_of(chunk, (size_t)got)) == ERR_OK) {
+    }
+    mem_free(chunk);
+}
+
+static void *copy_requests(void *socket)
+{
+    copy_until_end(STDIN_FILENO, *(int *)socket);
+    (void)shutdown(*(int *)socket, SHUT_WR);
+    return NULL;
+}
+
 /* Connects standard input and output to a node's repository, as restic's sftp.command. `argv` is
  * the IDs of the node and of the repository. */
 static int run_relay(int argc, char **argv)
 {
     struct client client;
     struct tunnel_client *tunnel = NULL;
-    static uint8_t chunk[64 * 1024];
+    char argument[32];
     uint64_t node = 0;
     if (argc != 2 || text_parse_u64(bytes_of_str(argv[0]), &node) != ERR_OK) {
         return CLIENT_USAGE;
     }
     CLIENT_TRY(client_open(&client, "flotilla backups", NULL, CLIENT_TIMEOUT_S));
-    const int len = snprintf((char *)chunk, sizeof(chunk), "serve%c%.20s", 0, argv[1]);
+    const int len = snprintf(argument, sizeof(argument), "serve%c%.20s", 0, argv[1]);
     CLIENT_TRY(tunnel_client_open(&client, (uint32_t)node, BACKUP_COPIES_TUNNEL,
-                                  bytes_of(chunk, (size_t)len + 1), &tunnel));
-    struct pollfd ends[] = {{STDIN_FILENO, POLLIN, 0}, {tunnel_client_fd(tunnel), POLLIN, 0}};
-    const int targets[] = {ends[1].fd, STDOUT_FILENO};
-    for (bool is_open = true; is_open && poll(ends, COUNT_OF(ends), -1) > 0;) {
-        for (size_t i = 0; i < COUNT_OF(ends) && is_open; i++) {
-            const ssize_t got = ends[i].revents != 0 ? read(ends[i].fd, chunk, sizeof(chunk)) : 0;
-            is_open =
-                ends[i].revents == 0 ||
-                (got > 0 && file_write_fd(targets[i], bytes_of(chunk, (size_t)got)) == ERR_OK);
-        }
-    }
+                                  bytes_of(argument, (size_t)len + 1), &tunnel));
+    /* Each direction has its own thread, so that neither waits for the other. */
+    static int requests;
+    pthread_t thread;
+    requests = dup(tunnel_client_fd(tunnel));
+    check_resource(pthread_create(&thread, NULL, copy_requests, &requests), "create a thread");
+    (void)pthread_detach(thread);
+    copy_until_end(tunnel_client_fd(tunnel), STDOUT_FILENO);
     return tunnel_client_finish(tunnel);
 }
 

@@ -330,7 +330,9 @@ static int describe_repository(const char *path, uint64_t reserve_bytes, bool pr
         return CLIENT_FAILED;
     }
     (void)snprintf(file, sizeof(file), "%s/" FULL_MARK, path);
-    const bool is_full = (prepares && unlink(file) == 0) || !has_space(".", reserve_bytes);
+    /* The directory may be a mount point. */
+    const char *disk = access(BACKUP_COPIES_DIR, F_OK) == 0 ? BACKUP_COPIES_DIR : ".";
+    const bool is_full = (prepares && unlink(file) == 0) || !has_space(disk, reserve_bytes);
     if (prepares && !exists) {
         /* An interrupted `restic init` leaves a key that would prevent the next one. */
         (void)mkdir(BACKUP_COPIES_DIR, 0700);

@@ -85,8 +85,8 @@ int offsite_put_schedule(struct offsite_command_context *o, json_t *settings)
                          offsite_json_text(o, value)));
     if (offsite_is_cluster_location(o)) {
         offsite_print(
-            "The cluster copies each volume to another node now, and then on the schedule "
-            "\"%s\" (UTC). It keeps %u backups. See flotilla backups status.",
+            "The cluster backs up each volume now, and then on the schedule \"%s\" (UTC), to "
+            "another node if there is one. It keeps %u backups. See flotilla backups status.",
             client_text(value, "schedule"), cli_fleet_uint_field(value, "keep"));
         return CLIENT_OK;
     }

@@ -9,9 +9,9 @@
 #include "offsite/offsite.h"
 
 #include "crc/crc32c.h"
-#include "file/file.h"
 #include "fleet_cli/cli_volume.h"
 #include "json_in/json_in.h"
+#include "loop/loop.h"
 #include "secret_store/secret_store.h"
 #include "tunnel_client/tunnel_client.h"
 
@@ -372,11 +372,32 @@ static int back_up_within_budget(struct offsite_command_context *o, json_t *host
     return CLIENT_OK;
 }
 
+/* The scheduler keeps only the last lines of the output, so the last one names the volumes. */
+static int fail_backup_to_nodes(struct offsite_command_context *o, const char *failed_hosts,
+                                uint64_t started_ms)
+{
+    json_t *volumes = NULL;
+    const char *missing = "";
+    (void)offsite_api_get_json(o, CLI_VOLUMES, &volumes);
+    JSON_IN_FOREACH (volume, json_object_get(volumes, "volumes")) {
+        const json_t *backup = json_object_get(volume, "backup");
+        if (cli_fleet_time_field(backup, "time") < started_ms &&
+            !cli_fleet_field_is(backup, "state", "skipped")) {
+            missing = offsite_sprintf(o, "%s%s volume %s", missing,
+                                      missing[0] != '\0' ? "," : "; there is no new copy of",
+                                      client_text(volume, "name"));
+        }
+    }
+    return client_fail(o->client, CLIENT_FAILED, "the backup to %s has failed or is incomplete%s",
+                       failed_hosts, missing);
+}
+
 static int back_up_to_nodes(struct offsite_command_context *o)
 {
     json_t *hosts = NULL;
     bool has_all = false;
     const char *failed = "";
+    const uint64_t started_ms = loop_wall_clock();
     CLIENT_TRY(list_hosts(o, &hosts, &has_all));
     CLIENT_TRY(json_array_size(hosts) > 0 ? assign_volumes(o, hosts) : CLIENT_FAILED);
     for (size_t i = 0; i < json_array_size(hosts); i++) {
@@ -393,10 +414,7 @@ static int back_up_to_nodes(struct offsite_command_context *o)
     if (json_array_size(hosts) == 1) {
         offsite_print("There is no second copy: the backup is on the same machine as the volumes.");
     }
-    return failed[0] == '\0'
-               ? CLIENT_OK
-               : client_fail(o->client, CLIENT_FAILED,
-                             "the backup to %s has failed or is incomplete", failed + 2);
+    return failed[0] == '\0' ? CLIENT_OK : fail_backup_to_nodes(o, failed + 2, started_ms);
 }
 
 /* If a node is unreachable, the password stays, and the next backup tries again. */

@@ -376,7 +376,7 @@ static enum err find_unprotected_volumes(void *found, struct table_txn *txn)
     struct backup_volume_survey survey = {.found = found};
     TRY(read_stored_backup_state(txn, &view));
     const struct scheduled_backup_status *record = &view.record;
-    const clk_ms last_ms = record->node == 0 ? record->started_ms : record->succeeded_ms;
+    const clk_ms last_ms = record->error.len > 0 ? record->due_ms : record->succeeded_ms;
     survey.oldest_recent_ms = view.configured_ms == 0 ? clk_shift(clk_wall_ms(), -RECENT_MS)
                                                       : clk_shift(last_ms, -BACKUP_GRACE_MS);
     return backup_volumes_survey(txn, &survey);

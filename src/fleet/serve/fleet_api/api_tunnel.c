@@ -183,7 +183,12 @@ static bool guard_tunnel_target(const struct web_ask *request, struct bytes kind
         return api_fleet_guard_instance(request, id);
     }
     if (bytes_has_prefix(kind, BYTES_LITERAL(TUNNEL_BACKUP_PREFIX))) {
-        audit_set_detail(request->http, bytes_of(argument.data, bytes_find(argument, 0)));
+        uint8_t line[256];
+        const size_t len = min_u64(argument.len, sizeof(line));
+        for (size_t i = 0; i < len; i++) {
+            line[i] = argument.data[i] != 0 ? argument.data[i] : ' ';
+        }
+        audit_set_detail(request->http, text_trim(bytes_of(line, len)));
         if (web_refuse_access(request, ACCESS_ACL, ACCESS_WRITE, BYTES_LITERAL(""))) {
             return true;
         }

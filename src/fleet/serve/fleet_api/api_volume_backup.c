@@ -30,7 +30,10 @@ enum err api_fleet_render_volume_backup(const struct api_fleet_render_params *pa
     json_out_field_str(out, "state", is_skipped ? "skipped" : STATES[state]);
     if (taken.time_ms > 0) {
         render_time_and_id(out, &taken);
-        json_out_field_bytes(out, "where", taken.detail);
+        json_out_field_bytes(out, "where",
+                             taken.node == 0 && page->is_confined
+                                 ? BYTES_LITERAL("off-site storage")
+                                 : taken.detail);
         json_out_field_u64(out, "node_id", taken.node);
         json_out_field_bool(out, "consistent", taken.is_consistent);
     }
