@@ -66,6 +66,7 @@ def a_running_machine_is_replaced_with_its_volume() -> None:
     m(3).run("flotilla", "cluster", "configure", "labels", "disk=ssd,flotilla.later=a,zone=c")
     site.deploy("store", run="echo $$ >>$VOLUME_DATA/starts; exec sleep 600", listen="none", volumes=["data"], place={"require": "disk=ssd"})
     has(site.flotilla("cluster", "remove", "root@m3", expected=1), "n3 has the only copy of these volumes: data", "nothing was changed")
+    has(site.flotilla("backups", "now"), "Backing up to n1", "volume data: stored")
     has(site.flotilla("cluster", "remove", "root@m9", expected=1), "root@m9 is not a member")
     starts = m(3).sh("cat /var/lib/flotilla-services/volumes/*/data-*/data/starts")
     m(1).write("/etc/flotilla/service-clients", "192.0.2.3 # member 10.0.0.3\n192.0.2.0/28\n")

@@ -259,6 +259,9 @@ def a_deployer_can_neither_change_nor_read_the_schedule():
     first.flotilla("access token add --policy deploy --save deploy.token")
     for command in (f"secret set {SCHEDULE}", f"secret remove {SCHEDULE}"):
         expect(first.flotilla(f"{command} --token-file deploy.token", 1, "{}"), "acl:write")
+    first.flotilla("""access policy put deploy 'fleet = "write" operator = "read"'""")
+    expect(first.flotilla("backups list --token-file deploy.token", 1), "acl:write")
+    expect(first.flotilla("backups list"), "complete", "off-site")
     (first.lib / "home/job.json").write_text(json.dumps({"name": "show", "job": {}, "run": "true", "env": {"ALL": f"secret:{SCHEDULE}"}}))
     expect(first.flotilla("deploy job.json", 1), "reserved for off-site backups")
     check(json.loads(world.key)["password"] not in json.dumps(first.api("/v1/flotilla/offsite")), "the status has the password")

@@ -39,7 +39,7 @@ WITHOUT_TOKEN = {"cluster up", "cluster upgrade", "cluster replace", "cluster re
                  "context ls", "context use", "context add", "context rm", "context import"}
 # context_test.py runs this one.
 WITH_CONTEXT = {"context export"}
-# These need a restic repository. offsite_test.py has one, in a cluster that requires tokens.
+# These and the verbs of `backups` need a restic repository. offsite_test.py has one, in a cluster that requires tokens.
 WITH_REPOSITORY = {"offsite backup", "offsite schedule", "offsite unschedule", "offsite status"}
 
 # In order. "=> WORDS": the command gets past the access check, and ends with these words or keeps running after them.
@@ -269,7 +269,7 @@ def dev_comes_up_again_after_access_init() -> None:
 def every_command_is_listed() -> None:
     names = set(re.findall(r"^  ([a-z-]+(?: [a-z-]+)*)  ", run("help", "all"), re.MULTILINE))
     tried = {max((name for name in names if f"{line} ".startswith(f"{name} ")), key=len) for line in COMMANDS}
-    listed = tried | WITHOUT_TOKEN | WITH_CONTEXT | WITH_REPOSITORY
+    listed = tried | WITHOUT_TOKEN | WITH_CONTEXT | WITH_REPOSITORY | {name for name in names if name.startswith("backups ")}
     check(names == listed, names ^ listed)
 
 

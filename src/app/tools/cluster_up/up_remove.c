@@ -218,11 +218,11 @@ static int check_member(struct up *up, struct up_removal *removal)
     }
     CLIENT_TRY(check_quorum(up, removal));
     CLIENT_TRY(check_data_groups(up, removal));
-    CLIENT_TRY(check_stored_backups(up, removal));
     if (removal->replacement != NULL) {
         CLIENT_TRY(read_labels(up, removal));
     }
-    return check_volumes(up, removal, removal->replacement != NULL);
+    CLIENT_TRY(check_volumes(up, removal, removal->replacement != NULL));
+    return check_stored_backups(up, removal);
 }
 
 static int confirm_removal(struct up *up, const struct up_removal *removal)

@@ -46,7 +46,8 @@ enum err fleet_backup_result_encode(enum fleet_backup_result_kind kind, struct b
     return setting_put_encode(setting_name(kind, volume, name), buf_bytes(&value), to);
 }
 
-struct fleet_backup_result fleet_backup_result_decode(struct bytes value)
+/* A malformed value is no result. */
+static struct fleet_backup_result decode_result(struct bytes value)
 {
     struct fleet_backup_result result;
     struct reader r = reader_of(value);
@@ -69,7 +70,7 @@ enum err fleet_backup_result_get(struct table_txn *txn, enum fleet_backup_result
     char name[SETTING_NAME_MAX];
     struct bytes value = {NULL, 0};
     TRY(err_ignore(setting_text(txn, setting_name(kind, volume, name), &value), ERR_NOT_FOUND));
-    const struct fleet_backup_result result = fleet_backup_result_decode(value);
+    const struct fleet_backup_result result = decode_result(value);
     *ret_result = result.time_ms >= since_ms ? result : (struct fleet_backup_result){0};
     return ERR_OK;
 }

@@ -37,8 +37,6 @@ ERR_CHECKED enum err fleet_backup_result_encode(enum fleet_backup_result_kind ki
                                                 struct bytes volume,
                                                 const struct fleet_backup_result *result,
                                                 struct buf *to);
-/* Decodes the value of a result's setting. A malformed value is no result. */
-struct fleet_backup_result fleet_backup_result_decode(struct bytes value);
 /* Reads a result, whose slices are borrowed from the transaction. A result from before `since_ms`
  * belongs to an earlier volume with this name, and is ignored. */
 ERR_CHECKED enum err fleet_backup_result_get(struct table_txn *txn,
