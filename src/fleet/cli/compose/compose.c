@@ -256,6 +256,7 @@ static void translate_service(struct compose_service *service)
     }
     (void)json_object_update_recursive(service->out, overrides);
     compose_choose_rollout_order(service);
+    compose_add_database_backup(service);
     compose_mark_external_volumes(service);
     if (!service->is_rejected) {
         validate_translated_service(service);

@@ -105,6 +105,9 @@ void compose_translate_aliases(struct compose_service *service);
 void compose_check_links(struct compose_service *service);
 void compose_translate_storage(struct compose_service *service);
 void compose_translate_secrets(struct compose_service *service);
+/* Gives a database the backup commands of `flotilla add`, unless the output has `backup`. Runs
+ * after the volumes and the command are translated. */
+void compose_add_database_backup(struct compose_service *service);
 
 /* ---- compose_storage.c ----------------------------------------------------------------------- */
 

@@ -108,6 +108,26 @@ static bool needs_block_style(const char *key, json_t *value)
     return false;
 }
 
+/* Writes a script of `backup` as a literal block. Returns false for any other value. */
+static bool write_script(struct writer *w, const char *prefix, const char *key, struct bytes text)
+{
+    bool is_script =
+        (strcmp(key, "dump") == 0 || strcmp(key, "restore") == 0 || strcmp(key, "verify") == 0) &&
+        text.len > 2 && text.data[0] > ' ' && text.data[text.len - 2] > ' ' &&
+        text.data[text.len - 1] == '\n';
+    for (size_t i = 0; is_script && i < text.len; i++) {
+        is_script = text.data[i] == '\n' || (text.data[i] >= ' ' && text.data[i] <= '~');
+    }
+    write_raw(w, bytes_of_str(is_script ? " |\n" : ""));
+    while (is_script && text.len > 0) {
+        const size_t len = bytes_find(text, '\n') + 1;
+        write_raw(w, bytes_of_str(prefix));
+        write_raw(w, bytes_of(text.data, len));
+        text = bytes_from(text, len);
+    }
+    return is_script;
+}
+
 void compose_write_yaml(struct compose_project *project, struct writer *w, const char *prefix,
                         json_t *map)
 {
@@ -120,6 +140,9 @@ void compose_write_yaml(struct compose_project *project, struct writer *w, const
         write_raw(w, bytes_of_str(prefix));
         write_scalar(w, bytes_of_str(key));
         write_u8(w, ':');
+        if (write_script(w, deeper, key, json_in_text(value))) {
+            continue;
+        }
         const size_t value_start = w->to->len;
         write_u8(w, ' ');
         write_flow_style(project, w, value);

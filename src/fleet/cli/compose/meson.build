@@ -1,1 +1,1 @@
-cli_sources += files('compose.c', 'compose_binds.c', 'compose_command.c', 'compose_keys.c', 'compose_network.c', 'compose_order.c', 'compose_project.c', 'compose_report.c', 'compose_sharing.c', 'compose_sidecar.c', 'compose_startup.c', 'compose_storage.c', 'compose_yaml.c')
+cli_sources += files('compose.c', 'compose_binds.c', 'compose_command.c', 'compose_database.c', 'compose_keys.c', 'compose_network.c', 'compose_order.c', 'compose_project.c', 'compose_report.c', 'compose_sharing.c', 'compose_sidecar.c', 'compose_startup.c', 'compose_storage.c', 'compose_yaml.c')

@@ -177,12 +177,35 @@ static void volumes_from_shares_the_volumes_of_other_services(void **state)
     expect("volumes_from: b has no \"volumes\"");
 }
 
+static void databases_get_backup_commands_for_their_data_volume(void **state)
+{
+    (void)state;
+    import_services(
+        "'a': {'image': 'postgis/postgis:16-3.4', 'environment': {'PGDATA': '/srv/pg'}, "
+        "'volumes': [" MOUNT("l", "/logs", "") ", " MOUNT("d", "/srv", "") "]}");
+    expect("volumes: [d:/srv, l:/logs]");
+    expect("      dump: |\n        export PGUSER=");
+    expect("covers: [pg]");
+    import_services("'a': {'image': 'valkey/valkey', 'command': ['sh', '-c', 'valkey-server --port "
+                    "7000 --requirepass $$P'], " VOLUME("d", "/data") "}");
+    expect("export REDISCLI_AUTH=$P;");
+    expect("valkey-cli -p 7000 --rdb");
+    expect("covers: [.]");
+    import_services(
+        "'a': {'image': 'mysql'}, 'b': {'image': 'redis-commander', " VOLUME("d", "/data") "}");
+    assert_false(file_has("backup:"));
+    import_services("'a': {'image': 'redis', 'command': ['--replicaof', 'b', '6379'], " VOLUME(
+        "d", "/data") "}");
+    assert_false(file_has("backup:"));
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(single_workers_stop_first_and_servers_do_not),
         cmocka_unit_test(the_variable_port_of_a_server_does_not_make_its_workers_overlap),
         cmocka_unit_test(databases_stop_first),
+        cmocka_unit_test(databases_get_backup_commands_for_their_data_volume),
         cmocka_unit_test(servers_overlap_only_on_volumes_of_plain_files),
         cmocka_unit_test(the_compose_file_can_set_the_order),
         cmocka_unit_test(mounts_keep_their_options),
