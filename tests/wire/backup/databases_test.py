@@ -48,14 +48,14 @@ class Site(SecuredNode):
         check((done.returncode == 0) == succeeds, f"{script} exited with {done.returncode}:\n{done.stdout[-500:]!r}\n{done.stderr.decode()}")
         return done.stdout
 
-    def copy_to_staging(self) -> None:
+    def copy_to_staging(self, service: str = "db") -> None:
         """Also checks that `verify` passes only after the whole dump is loaded."""
-        backup: dict[str, Any] = json.loads(self.run("deploy", "--check", "--json"))["services"]["db"]["backup"]
-        dump = self.shell("production", "db", backup["dump"])
-        self.shell("staging", "db", backup["restore"], dump[:dump.rfind(b"\n", 0, len(dump) * 3 // 4) + 1], succeeds=False)
-        self.shell("staging", "db", backup["verify"], succeeds=False)
-        self.shell("staging", "db", backup["restore"], dump)
-        self.shell("staging", "db", backup["verify"])
+        backup: dict[str, Any] = json.loads(self.run("deploy", "--check", "--json"))["services"][service]["backup"]
+        dump = self.shell("production", service, backup["dump"])
+        self.shell("staging", service, backup["restore"], dump[:dump.rfind(b"\n", 0, len(dump) * 3 // 4) + 1], succeeds=False)
+        self.shell("staging", service, backup["verify"], succeeds=False)
+        self.shell("staging", service, backup["restore"], dump)
+        self.shell("staging", service, backup["verify"])
         self.verify = backup["verify"]
 
     @contextlib.contextmanager
@@ -143,9 +143,33 @@ def redis_keeps_acknowledged_writes_and_a_loaded_dump_when_it_is_killed() -> Non
             check(machines.run("redis-cli", "--no-auth-warning", "-u", url, "incr", "a").strip() == "2", url)
 
 
+def imported_databases_are_dumped_with_their_own_users() -> None:
+    cases: dict[str, tuple[str, dict[str, object], str, str, str]] = {
+        "postgres": ("/var/lib/postgresql/data", {"environment": {"POSTGRES_USER": "ann", "POSTGRES_PASSWORD": "a b"}},
+                     "psql -h 127.0.0.1 -U ann -Atc", "CREATE TABLE t AS SELECT 42", "TABLE t"),
+        "mariadb": ("/var/lib/mysql", {"environment": {"MARIADB_RANDOM_ROOT_PASSWORD": "1", "MYSQL_USER": "ann", "MYSQL_PASSWORD": "a b", "MYSQL_DATABASE": "d"}},
+                    "mariadb -u ann '-pa b' -D d -Ne", "CREATE TABLE t AS SELECT 42", "SELECT * FROM t"),
+        "redis": ("/data", {"command": ["redis-server", "--requirepass", "a b"]}, "xargs redis-cli <<END\n", "set t 42", "get t")}
+    services = {name: {"image": f"{name}:1", "volumes": [{"type": "volume", "source": name, "target": case[0]}], **case[1]} for name, case in cases.items()}
+    site = Site(PROGRAM)
+    site.fleet.root.chmod(0o755)
+    with site:
+        site.run("import", "compose", "-", given=json.dumps({"name": "shop", "services": services}))
+        file = site.fleet.root / "flotilla.yaml"
+        file.write_text(database_images.replace_images(file.read_text(), site.fleet.root / "images"))
+        site.run("deploy")
+        site.run("deploy", "--env", "staging")
+        for name, (_, _, client, write, read) in cases.items():
+            quote = "" if name == "redis" else "'"
+            site.shell("production", name, f"{client} {quote}{write}{quote}")
+            site.copy_to_staging(name)
+            check(site.shell("staging", name, f"{client} {quote}{read}{quote}") == b"42\n", f"the data of {name} differs")
+
+
 if __name__ == "__main__":
     if os.geteuid() != 0 or not all(map(shutil.which, ["runc", "catatonit", "bsdtar", "nft", "busybox", "skopeo", "psql", "mariadb", "redis-cli"])):
         sys.exit(rig.skip_all("needs root, runc, catatonit, bsdtar, nft, busybox, skopeo, PostgreSQL, MariaDB and Redis"))
     sys.exit(machines.run_cases([postgres_loads_roles_databases_and_extensions_and_keeps_its_password,
                                  mariadb_loads_users_and_databases_and_keeps_its_password,
-                                 redis_keeps_acknowledged_writes_and_a_loaded_dump_when_it_is_killed]))
+                                 redis_keeps_acknowledged_writes_and_a_loaded_dump_when_it_is_killed,
+                                 imported_databases_are_dumped_with_their_own_users]))

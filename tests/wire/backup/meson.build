@@ -2,6 +2,9 @@
 rows = {
   'wire_scratch': {'timeout': 300},
   'wire_add': {},
+  'wire_connect': {},
+  # make check-backups runs all cases.
+  'wire_databases': {'args': [wire_program, 'postgres_loads_roles_databases_and_extensions_and_keeps_its_password'], 'tags': ['slow']},
   'wire_volume_parts': {'timeout': 600},
   'wire_copies': {'timeout': 900, 'tags': ['unsanitized']},
 }

@@ -110,7 +110,8 @@ AIMED: dict[str, list[Probe]] = {
                             *(Probe(f"{name}/{action}", f"node=1&directory={name}-0000000000000001&project=shop-staging")
                               for name in ("shop-data", "shop-unused") for action in ("begin", "commit", "abort", "switch")),
                             Probe("shop-unused", "keep"), Probe("shop-unused", "purge")],
-    "/v1/fleet/tunnels/*": [Probe("1/volume", body="backup {directory}"), Probe("1/exec", body="\x08{instance}"), Probe("1/log-files")],
+    "/v1/fleet/tunnels/*": [Probe("1/volume", body="backup {directory}"), Probe("1/exec", body="\x08{instance}"), Probe("1/log-files"),
+                            Probe("1/port", body="\x08{instance}")],
     "/v1/kv/*": [Probe("settings/mail", body="forged"), Probe("config/orders/data"), Probe("config/application/data"), Probe(query="recurse")],
     "/v1/kv": [Probe(query="recurse")], "/v1/flotilla/keys/*": probes("settings/mail"),
     "/v1/txn": [Probe(body=[{"KV": {"Verb": verb, "Key": "settings/mail", "Session": "{session}"}}]) for verb in ("get", "delete", "unlock")],

@@ -23,7 +23,48 @@ import machines  # noqa: E402
 from fleet_rig import AT_ONCE, VOLUMES, Fleet, can_isolate, has_ended  # noqa: E402
 from rig import ask, check, run_cases, server_error, until_accepted, wait_until  # noqa: E402
 
-GUIDE = pathlib.Path(__file__).resolve().parents[3] / "docs/guides/volumes.md"
+# Service files that run Debian's database servers as processes.
+RECIPES = {
+    "postgres": r"""name: postgres
+port: 5432
+volumes: [pgdata]
+files: {PASSWORD_FILE: "secret:postgres/password"}
+run: |
+  set -e
+  PATH=$(echo /usr/lib/postgresql/*/bin):$PATH
+  cd "$VOLUME_PGDATA"
+  if [ ! -d cluster ]; then
+    rm -rf new
+    initdb new --username postgres --encoding UTF8 --auth scram-sha-256 --pwfile "$PASSWORD_FILE"
+    echo "host all all all scram-sha-256" >> new/pg_hba.conf
+    mv new cluster
+  fi
+  exec postgres -D cluster -h "$HOST" -p "$PORT" -k ""
+health:
+  ready: {run: 'pg_isready --host "$HOST" --port "$PORT" --username postgres'}
+stop: {signal: SIGINT, grace: 60s}
+""",
+    "redis": r"""name: redis
+port: 6379
+volumes: [redis-data]
+env: {REDISCLI_AUTH: "secret:redis/password"}
+run: |
+  echo "requirepass $REDISCLI_AUTH" > "$STATE_DIRECTORY/redis.conf"
+  exec redis-server "$STATE_DIRECTORY/redis.conf" --bind "$HOST" --port "$PORT" \
+    --dir "$VOLUME_REDIS_DATA" --appendonly yes --appendfsync always
+health:
+  ready: {run: 'redis-cli -h "$HOST" -p "$PORT" ping | grep PONG'}
+""",
+    "report": r"""name: report
+job: {}
+needs: [postgres, redis]
+env: {PGPASSWORD: "secret:postgres/password", REDISCLI_AUTH: "secret:redis/password"}
+run: |
+  set -e
+  psql --host "$POSTGRES_HOST" --port "$POSTGRES_PORT" --username postgres --command "select version()"
+  redis-cli -h "$REDIS_HOST" -p "$REDIS_PORT" ping
+""",
+}
 OWNER = pwd.getpwnam("daemon")
 AS_OWNER = ["setpriv", f"--reuid={OWNER.pw_uid}", f"--regid={OWNER.pw_gid}", "--clear-groups", "--pdeathsig=KILL"]
 ID_BASE = 0x6FFF0000
@@ -385,9 +426,9 @@ def a_volume_ties_its_service_to_a_node_until_it_is_moved():
 
 
 def deploy_recipe(fleet, name):
-    """Deploys the guide's service file. Returns a function that waits for the service and returns its host and port."""
+    """Deploys a service file of RECIPES. Returns a function that waits for the service and returns its host and port."""
     file = fleet.root / f"{name}.yaml"
-    file.write_text(re.search(rf"```yaml\n(name: {name}\n.*?)```", GUIDE.read_text(), re.S).group(1))
+    file.write_text(RECIPES[name])
     flotilla(fleet.any(), "secret", "set", f"{name}/password", stdin=PASSWORD)
     flotilla(fleet.any(), "deploy", file, "--detach")
     return lambda old_pid=0: fleet.wait_ready(name, 1, lambda instance: instance["pid"] != old_pid)[0]
@@ -421,7 +462,7 @@ def the_recipes_keep_committed_data():
         sql(database, "insert into t values (2)")
         check(redis(cache, "set", "key", "value") == "OK", "Redis rejects the write")
 
-        (fleet.root / "report.yaml").write_text(re.search(r"```yaml\n(name: report\n.*?)```", GUIDE.read_text(), re.S).group(1))
+        (fleet.root / "report.yaml").write_text(RECIPES["report"])
         output = flotilla(node, "job", "run", fleet.root / "report.yaml")
         check("PostgreSQL" in output and "PONG" in output, output)
 

@@ -1,11 +1,14 @@
 /* Implements `flotilla exec`: chooses an instance, and relays this process's standard streams to a
- * command in that instance. See shim/exec.h. */
+ * command in that instance. See shim/exec.h. `flotilla connect` relays the connections to a local
+ * port instead, each through a tunnel of its own. */
 #include "file/file.h"
 #include "fleet_cli/fleet_cli.h"
+#include "project_init/project_template.h"
 #include "shim/exec.h"
 #include "tunnel_client/tunnel_client.h"
 
 #include <errno.h>
+#include <netinet/tcp.h>
 #include <poll.h>
 #include <signal.h>
 #include <stdio.h>
@@ -16,7 +19,11 @@
 #include <unistd.h>
 
 enum {
-    EXIT_SIGNAL_BASE = 128
+    EXIT_SIGNAL_BASE = 128,
+    /* Limit (count): The connections that `flotilla connect` relays at once. Further connections
+     * wait. */
+    CONNECT_CONNECTIONS_MAX = 16,
+    CONNECT_REAP_MS = 200
 };
 
 struct exec_relay {
@@ -294,4 +301,152 @@ int cli_fleet_exec(const struct cli_call *call)
     }
     CLIENT_TRY(cli_fleet_resolve_service(&work, true));
     return exec_command(&work, call->argv + first, call->argc - first);
+}
+
+/* ---- flotilla connect ------------------------------------------------------------------------ */
+
+/* Appends the output of templates/connection.sh in an instance, which is empty without a shell.
+ * This also shows at once whether the user may connect. */
+static int read_credentials(const struct cli_work *work, struct buf *to)
+{
+    struct tunnel_client *tunnel = NULL;
+    uint32_t node = 0;
+    struct buf bytes;
+    buf_init(&bytes, 2 * (size_t)EXEC_FRAME_MAX);
+    struct writer w = writer_of(&bytes);
+    int code = choose_instance(work, &w, &node);
+    write_window_size(&w);
+    write_blob(&w, BYTES_LITERAL(""));
+    write_raw(&w, BYTES_LITERAL("/bin/sh\0-c\0"));
+    write_raw(&w, project_template_content("connection.sh"));
+    write_u8(&w, 0);
+    if (code == CLIENT_OK) {
+        code =
+            tunnel_client_open(&work->client, node, EXEC_TUNNEL_KIND, buf_bytes(&bytes), &tunnel);
+    }
+    buf_clear(&bytes);
+    for (bool is_open = code == CLIENT_OK; is_open;) {
+        (void)poll(&(struct pollfd){tunnel_client_fd(tunnel), POLLIN, 0}, 1, -1);
+        is_open = exec_receive(tunnel_client_fd(tunnel), &bytes);
+        for (struct exec_frame frame; exec_frame_peek(buf_bytes(&bytes), &frame);) {
+            is_open = is_open && frame.type != EXEC_EXIT &&
+                      (frame.type != EXEC_STDOUT || buf_append(to, frame.body) == ERR_OK);
+            buf_consume(&bytes, EXEC_HEAD_BYTES + frame.body.len);
+        }
+    }
+    if (code == CLIENT_OK) {
+        tunnel_client_abort(tunnel);
+    }
+    buf_done(&bytes);
+    return code;
+}
+
+/* Removes the first line from `*rest`. Unless it is empty, prints it percent-encoded. */
+static bool print_url_part(struct bytes *rest, const char *before)
+{
+    const size_t len = bytes_find(*rest, '\n');
+    for (size_t i = 0; i < len; i++) {
+        const uint8_t c = rest->data[i];
+        const bool is_plain = ((c | 0x20) >= 'a' && (c | 0x20) <= 'z') || text_is_digit(c) ||
+                              c == '-' || c == '.' || c == '_';
+        (void)printf(is_plain ? "%s%c" : "%s%%%02X", i == 0 ? before : "", c);
+    }
+    *rest = bytes_from(*rest, min_u64(len + 1, rest->len));
+    return len > 0;
+}
+
+static void print_url(struct bytes credentials, const struct net_addr *addr)
+{
+    char text[NET_ADDR_TEXT_MAX];
+    (void)printf("%s://", print_url_part(&credentials, "") ? "" : "tcp");
+    const bool has_user = print_url_part(&credentials, "");
+    const bool has_password = print_url_part(&credentials, ":");
+    (void)printf("%s%s", has_user || has_password ? "@" : "", net_addr_format(addr, text));
+    (void)print_url_part(&credentials, "/");
+    (void)printf("\n");
+    (void)fflush(stdout);
+}
+
+/* Chooses the instance again, because it changes with a release. Returns NULL after an error. */
+static struct tunnel_client *relay_connection(const struct cli_work *work, int fd)
+{
+    struct tunnel_client *tunnel = NULL;
+    uint32_t node = 0;
+    struct buf argument;
+    buf_init(&argument, EXEC_BODY_MAX);
+    struct writer w = writer_of(&argument);
+    (void)setsockopt(fd, IPPROTO_TCP, TCP_NODELAY, &(int){1}, sizeof(int));
+    if (choose_instance(work, &w, &node) != CLIENT_OK ||
+        tunnel_client_relay(&work->client, node, PORT_TUNNEL_KIND, buf_bytes(&argument), fd,
+                            &tunnel) != CLIENT_OK) {
+        (void)close(fd);
+    }
+    buf_done(&argument);
+    return tunnel;
+}
+
+/* Runs until a signal ends the process. The nodes then close the tunnels. */
+static _Noreturn void relay_connections(const struct cli_work *work, int listener)
+{
+    struct tunnel_client *tunnels[CONNECT_CONNECTIONS_MAX];
+    for (size_t count = 0;;) {
+        const bool is_full = count == COUNT_OF(tunnels);
+        (void)poll(&(struct pollfd){is_full ? -1 : listener, POLLIN, 0}, 1, CONNECT_REAP_MS);
+        for (size_t i = count; i-- > 0;) {
+            if (tunnel_client_reap(tunnels[i])) {
+                tunnels[i] = tunnels[--count];
+            }
+        }
+        const int fd = is_full ? -1 : accept4(listener, NULL, NULL, SOCK_CLOEXEC);
+        if (fd >= 0 && (tunnels[count] = relay_connection(work, fd)) != NULL &&
+            ++count == COUNT_OF(tunnels)) {
+            (void)client_fail(&work->client, CLIENT_OK,
+                              "warning: the limit of %zu connections is reached, so further "
+                              "connections wait",
+                              count);
+        }
+    }
+}
+
+int cli_fleet_connect(const struct cli_call *call)
+{
+    struct cli_work work;
+    struct err_note note = {{0}};
+    struct net_addr addr;
+    struct buf credentials;
+    uint64_t port = 0;
+    int listener = -1;
+    int code = cli_begin(call, 1, 2, &work);
+    if (work.ended) {
+        return code;
+    }
+    if (work.words.count > 1 &&
+        (text_parse_u64(bytes_of_str(work.words.at[1]), &port) != ERR_OK || port > UINT16_MAX)) {
+        return cli_usage(call, "the local port must be a number up to 65535");
+    }
+    if (work.options.json) {
+        return cli_usage(call, "--json is not supported: the output is one URL");
+    }
+    if (work.options.secret_file == NULL) {
+        client_find_key(&work.client);
+    }
+    CLIENT_TRY(cli_fleet_resolve_service(&work, true));
+    CHECK_OK(net_addr_make(BYTES_LITERAL("127.0.0.1"), (uint16_t)port, &addr));
+    if (net_listen(&addr, false, &listener, &note) != ERR_OK ||
+        getsockname(listener, &addr.sa.any, &addr.len) != 0) {
+        return client_next(client_fail(&work.client, CLIENT_FAILED, "%s", note.text),
+                           "choose another port, or leave it out to get a free one");
+    }
+    buf_init(&credentials, EXEC_FRAME_MAX);
+    code = read_credentials(&work, &credentials);
+    if (code == CLIENT_OK) {
+        print_url(buf_bytes(&credentials), &addr);
+        (void)fprintf(stderr, "The port stays open until you press Ctrl-C.\n");
+    }
+    buf_done(&credentials);
+    if (code == CLIENT_OK) {
+        relay_connections(&work, listener);
+    }
+    (void)close(listener);
+    return code;
 }

@@ -50,6 +50,7 @@ static const struct flag FLAGS_DEPLOY[] = {
     {"only", FLAG_LIST, "NAME,...", "Deploy only these services of the file, without waiting for the others", AT(only)},
     {"adopt", FLAG_LIST, "NAME,...|none", "Confirm that these running services belong to the file's project, and replace them", AT(adopt)},
     {"remove-orphans", FLAG_SWITCH, NULL, "Remove the project's services that are not in the file", AT(remove_orphans)},
+    {"upgrade-database", FLAG_SWITCH, NULL, "Start another major version of a database on its existing data", AT(upgrade_database)},
     FLAG_FORCE, FLAGS_IMAGE,
     {"no-watch", FLAG_SWITCH, NULL, "Return when the release receives all traffic; the cluster keeps monitoring it",
      AT(no_watch)},
@@ -129,6 +130,12 @@ static const struct cli_command COMMANDS[] = {
      "  flotilla exec shop-12 python3 manage.py shell\n"
      "  flotilla exec db -- pg_dump shop > shop.sql\n",
      FLAGS_OF(FLAGS_EXEC), .run = cli_fleet_exec},
+    {"connect", "SERVICE|INSTANCE [LOCAL_PORT]", "Open a local port that leads to a database or another service",
+     "Listens on 127.0.0.1 until you press Ctrl-C, by default at a free port. Prints the URL, which\n"
+     "for PostgreSQL, MySQL, MariaDB and Redis includes the password. Requires permission to deploy.\n",
+     "  flotilla connect db\n"
+     "  flotilla connect --env staging db 5433\n",
+     FLAGS_OF(FLAGS_RELEASES), .run = cli_fleet_connect},
     {"releases", "SERVICE [RELEASE]", "List the releases of a service and their outcomes",
      "With RELEASE, prints that release and its service file as JSON.\n",
      "  flotilla releases shop\n"

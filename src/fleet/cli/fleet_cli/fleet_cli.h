@@ -32,6 +32,7 @@ struct fleet_cli_options {
     const char *label; /* not a flag: the service whose name begins each line of output, or NULL */
     bool check;
     bool force;
+    bool upgrade_database;
     bool remove_orphans;
     bool volumes;
     bool detach;
@@ -216,6 +217,7 @@ int cli_fleet_send_action(const struct cli_work *work, const char *name, const c
 void cli_fleet_print_node_warnings(const struct cli_work *work, const json_t *nodes);
 
 int cli_fleet_exec(const struct cli_call *call);
+int cli_fleet_connect(const struct cli_call *call);
 int cli_fleet_deploy(const struct cli_work *work);
 int cli_fleet_promote(const struct cli_work *work);
 int cli_fleet_scale(const struct cli_work *work);

@@ -250,19 +250,20 @@ static void *run_tunnel_thread(void *self)
     return NULL;
 }
 
-static enum err start_thread(struct tunnel_client *tunnel, struct err_note *note)
+/* Relays the socket `fd`, or a new local socket if `fd` is negative. */
+static enum err start_thread(struct tunnel_client *tunnel, int fd, struct err_note *note)
 {
     const struct loop_config config = {
         .backend = LOOP_BACKEND_EPOLL, .recv_chunks = 8, .recv_chunk_size = 64 * 1024};
     const struct client *client = tunnel->client;
     sigset_t all;
     sigset_t before;
-    int pair[2];
+    int pair[2] = {-1, fd};
     if (client->secure) {
         TRY(tls_context_trust(&client->trust, &tunnel->tls, note));
     }
     TRY(loop_new(&config, &tunnel->loop, note));
-    if (socketpair(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0, pair) != 0) {
+    if (fd < 0 && socketpair(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0, pair) != 0) {
         return err_note_set(note, ERR_FULL, "cannot create a socket: %s", strerrordesc_np(errno));
     }
     tunnel->fd = pair[0];
@@ -304,23 +305,23 @@ static void free_tunnel(struct tunnel_client *tunnel)
     mem_free(tunnel);
 }
 
-int tunnel_client_open(const struct client *client, uint32_t node, const char *kind,
-                       struct bytes argument, struct tunnel_client **ret_tunnel)
-{
-    bool is_node_at_fault = false;
-    return tunnel_client_open_on_any(client, node, kind, argument, &is_node_at_fault, ret_tunnel);
-}
+/* The tunnel that a caller asks for. `fd` is as for start_thread. */
+struct tunnel_target {
+    uint32_t node;
+    const char *kind;
+    struct bytes argument;
+    int fd;
+};
 
-int tunnel_client_open_on_any(const struct client *client, uint32_t node, const char *kind,
-                              struct bytes argument, bool *ret_is_node_at_fault,
-                              struct tunnel_client **ret_tunnel)
+static int open_tunnel(const struct client *client, struct tunnel_target to,
+                       bool *ret_is_node_at_fault, struct tunnel_client **ret_tunnel)
 {
     char target[PATH_BYTES];
     struct http_reply reply;
     struct err_note note = {{0}};
     json_t *opened = NULL;
-    (void)snprintf(target, sizeof(target), "/v1/fleet/tunnels/%u/%s", node, kind);
-    CLIENT_TRY(client_ask(client, HTTP1_METHOD_POST, bytes_of_str(target), argument, &reply));
+    (void)snprintf(target, sizeof(target), "/v1/fleet/tunnels/%u/%s", to.node, to.kind);
+    CLIENT_TRY(client_ask(client, HTTP1_METHOD_POST, bytes_of_str(target), to.argument, &reply));
     *ret_is_node_at_fault = reply.status == 429 || (reply.status >= 500 && reply.status != 501);
     const int code = reply.status == 200 && client_parse(buf_bytes(&reply.body), &opened) == ERR_OK
                          ? CLIENT_OK
@@ -335,7 +336,7 @@ int tunnel_client_open_on_any(const struct client *client, uint32_t node, const 
         json_decref(opened);
         return client_unanswered(client, err, &note);
     }
-    (void)snprintf(tunnel->path, sizeof(tunnel->path), "/v1/fleet/tunnels/%u/%llu", node,
+    (void)snprintf(tunnel->path, sizeof(tunnel->path), "/v1/fleet/tunnels/%u/%llu", to.node,
                    (unsigned long long)client_number(opened, "tunnel"));
     json_decref(opened);
     buf_init(&tunnel->input, 2 * (size_t)TUNNEL_PIECE_MAX);
@@ -345,7 +346,7 @@ int tunnel_client_open_on_any(const struct client *client, uint32_t node, const 
         buf_init(&tunnel->fetches[i].piece, TUNNEL_PIECE_MAX);
         arena_init(&tunnel->fetches[i].arena, 1024, CLIENT_TARGET_MAX);
     }
-    if (start_thread(tunnel, &note) != ERR_OK) {
+    if (start_thread(tunnel, to.fd, &note) != ERR_OK) {
         free_tunnel(tunnel);
         return client_fail(client, CLIENT_FAILED, "%s", note.text);
     }
@@ -353,20 +354,35 @@ int tunnel_client_open_on_any(const struct client *client, uint32_t node, const 
     return CLIENT_OK;
 }
 
+int tunnel_client_open_on_any(const struct client *client, uint32_t node, const char *kind,
+                              struct bytes argument, bool *ret_is_node_at_fault,
+                              struct tunnel_client **ret_tunnel)
+{
+    return open_tunnel(client, (struct tunnel_target){node, kind, argument, -1},
+                       ret_is_node_at_fault, ret_tunnel);
+}
+
+int tunnel_client_relay(const struct client *client, uint32_t node, const char *kind,
+                        struct bytes argument, int fd, struct tunnel_client **ret_tunnel)
+{
+    return open_tunnel(client, (struct tunnel_target){node, kind, argument, fd}, &(bool){false},
+                       ret_tunnel);
+}
+
+int tunnel_client_open(const struct client *client, uint32_t node, const char *kind,
+                       struct bytes argument, struct tunnel_client **ret_tunnel)
+{
+    return tunnel_client_relay(client, node, kind, argument, -1, ret_tunnel);
+}
+
 int tunnel_client_fd(const struct tunnel_client *tunnel)
 {
     return tunnel->fd;
 }
 
-int tunnel_client_finish(struct tunnel_client *tunnel)
+static int report_and_free(struct tunnel_client *tunnel)
 {
-    uint8_t unwanted[4096];
     int code = CLIENT_OK;
-    (void)shutdown(tunnel->fd, SHUT_WR);
-    for (ssize_t got = 1; got > 0 || (got < 0 && errno == EINTR);) {
-        got = read(tunnel->fd, unwanted, sizeof(unwanted));
-    }
-    (void)pthread_join(tunnel->thread, NULL);
     text_hide_controls((uint8_t *)tunnel->note.text, strlen(tunnel->note.text));
     if (tunnel->result == ERR_CLOSED) {
         code = client_fail(tunnel->client, CLIENT_UNREACHABLE, "lost the connection to %s: %s",
@@ -376,6 +392,26 @@ int tunnel_client_finish(struct tunnel_client *tunnel)
     }
     free_tunnel(tunnel);
     return code;
+}
+
+int tunnel_client_finish(struct tunnel_client *tunnel)
+{
+    uint8_t unwanted[4096];
+    (void)shutdown(tunnel->fd, SHUT_WR);
+    for (ssize_t got = 1; got > 0 || (got < 0 && errno == EINTR);) {
+        got = read(tunnel->fd, unwanted, sizeof(unwanted));
+    }
+    (void)pthread_join(tunnel->thread, NULL);
+    return report_and_free(tunnel);
+}
+
+bool tunnel_client_reap(struct tunnel_client *tunnel)
+{
+    if (pthread_tryjoin_np(tunnel->thread, NULL) != 0) {
+        return false;
+    }
+    (void)report_and_free(tunnel);
+    return true;
 }
 
 void tunnel_client_abort(struct tunnel_client *tunnel)

@@ -24,6 +24,12 @@ int tunnel_client_open(const struct client *client, uint32_t node, const char *k
 int tunnel_client_open_on_any(const struct client *client, uint32_t node, const char *kind,
                               struct bytes argument, bool *ret_is_node_at_fault,
                               struct tunnel_client **ret_tunnel);
+/* Like tunnel_client_open, but the tunnel carries the bytes of the connected socket `fd`, which it
+ * owns after a success. There is no local socket. */
+int tunnel_client_relay(const struct client *client, uint32_t node, const char *kind,
+                        struct bytes argument, int fd, struct tunnel_client **ret_tunnel);
+/* If the tunnel has ended, prints any error, frees the tunnel and returns true. */
+bool tunnel_client_reap(struct tunnel_client *tunnel);
 /* Returns the local socket, which is blocking and belongs to the tunnel. */
 int tunnel_client_fd(const struct tunnel_client *tunnel);
 /* Ends the input, discards any remaining output, waits for the result and frees the tunnel. Returns

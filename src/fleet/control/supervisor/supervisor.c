@@ -72,6 +72,8 @@ static void open_supervisor(struct controller *controller)
     supervisor_volumes_open(s);
     s->exec = (struct tunnel_handler){.kind = EXEC_TUNNEL_KIND, .open = supervisor_exec_open};
     tunnel_handler_add(s->deps.tunnels, &s->exec);
+    s->port = (struct tunnel_handler){.kind = PORT_TUNNEL_KIND, .open = supervisor_port_open};
+    tunnel_handler_add(s->deps.tunnels, &s->port);
     s->problem_source =
         (struct problem_source){.name = "evictions", .collect = supervisor_list_eviction_problems};
     problem_source_register(controller->node, &s->problem_source);
@@ -113,6 +115,7 @@ static void close_supervisor(struct controller *controller)
     struct supervisor *s = CONTAINER_OF(controller, struct supervisor, controller);
     load_report_set_cpu_meter(s->deps.reporter, NULL, NULL);
     tunnel_handler_remove(s->deps.tunnels, &s->exec);
+    tunnel_handler_remove(s->deps.tunnels, &s->port);
     problem_source_remove(controller->node, &s->problem_source);
     supervisor_reports_close(s);
     supervisor_outputs_close(s);

@@ -1,9 +1,11 @@
-/* Connects `flotilla exec` to the shim of an instance on this node. See shim/exec.h. */
+/* Connects `flotilla exec` to the shim of an instance on this node, and `flotilla connect` to its
+ * port. See shim/exec.h. */
 #include "log/log.h"
 #include "shim/exec.h"
 #include "supervisor/supervisor_priv.h"
 
 #include <errno.h>
+#include <netinet/tcp.h>
 #include <sys/socket.h>
 #include <unistd.h>
 
@@ -60,5 +62,37 @@ enum err supervisor_exec_open(struct tunnel_handler *handler, const struct tunne
     log_event(LOG_INSTANCE_EXEC, "instance=%.*s program=%.200s who=%.*s via=%u terminal=%s",
               BYTES_PRINT(id), (const char *)start.arguments.data, BYTES_PRINT(request->principal),
               request->via, start.terminal.len > 0 ? "yes" : "no");
+    return ERR_OK;
+}
+
+enum err supervisor_port_open(struct tunnel_handler *handler, const struct tunnel_request *request,
+                              int *ret_fd, struct err_note *note)
+{
+    const struct supervisor *s = CONTAINER_OF(handler, struct supervisor, port);
+    struct reader r = reader_of(request->argument);
+    const struct bytes id = read_blob(&r, FLEET_ID_MAX);
+    struct supervised_instance_key key;
+    if (!supervised_key_parse(id, &key)) {
+        return err_note_set(note, ERR_BAD_INPUT, "the request names no instance");
+    }
+    const struct supervised_instance *it = supervised_find(s, &key);
+    if (it == NULL || it->shim == NULL || shim_status(it->shim)->state != SHIM_RUNNING ||
+        it->ports[0].number == 0) {
+        return err_note_set(note, ERR_NOT_FOUND, "instance %.*s is not running, or has no port",
+                            BYTES_PRINT(id));
+    }
+    /* If the connection fails later, the tunnel's first read reports that. */
+    const struct net_addr addr = net_addr_with_port(&s->probed, it->ports[0].number);
+    const int fd = socket(addr.sa.any.sa_family, SOCK_STREAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0);
+    if (fd < 0 || (connect(fd, &addr.sa.any, addr.len) != 0 && errno != EINPROGRESS)) {
+        (void)err_note_set(note, ERR_IO, "cannot connect to instance %.*s: %s", BYTES_PRINT(id),
+                           strerrordesc_np(errno));
+        if (fd >= 0) {
+            (void)close(fd);
+        }
+        return ERR_IO;
+    }
+    (void)setsockopt(fd, IPPROTO_TCP, TCP_NODELAY, &(int){1}, sizeof(int));
+    *ret_fd = fd;
     return ERR_OK;
 }

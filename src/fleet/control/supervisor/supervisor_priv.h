@@ -20,7 +20,7 @@
  *   supervisor_eviction.c       reports of instances that were stopped for their disk use
  *   supervisor_probe.c          readiness and liveness probes
  *   supervisor_registration.c   registration in the service registry
- *   supervisor_exec.c           `flotilla exec`
+ *   supervisor_exec.c           `flotilla exec` and `flotilla connect`
  *   supervisor_report.c         the REPORT and OFFER commands
  *   supervisor_output.c         forwarding output to the log store
  *
@@ -295,6 +295,7 @@ struct supervisor {
     struct supervisor_node_removal_watch removal;
     struct supervisor_network *network; /* NULL once the supervisor is closing */
     struct tunnel_handler exec;
+    struct tunnel_handler port;
     struct supervisor_volumes *volumes; /* NULL once the supervisor is closing */
 
     struct http_client client;
@@ -504,6 +505,9 @@ bool supervised_is_ready_and_registered(const struct supervised_instance *it);
 
 /* supervisor_exec.c */
 ERR_CHECKED enum err supervisor_exec_open(struct tunnel_handler *handler,
+                                          const struct tunnel_request *request, int *ret_fd,
+                                          struct err_note *note);
+ERR_CHECKED enum err supervisor_port_open(struct tunnel_handler *handler,
                                           const struct tunnel_request *request, int *ret_fd,
                                           struct err_note *note);
 

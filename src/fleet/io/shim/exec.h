@@ -11,6 +11,8 @@
 #include "bytes/bytes.h"
 
 #define EXEC_TUNNEL_KIND "exec"
+/* A tunnel to an instance's main port, for `flotilla connect`. The argument is its ID blob. */
+#define PORT_TUNNEL_KIND "port"
 
 enum {
     EXEC_HEAD_BYTES = 5,

@@ -1,0 +1,13 @@
+#!/bin/sh
+# Runs in an instance for "flotilla connect", and prints the scheme, user, password and database of its URL.
+get() { printenv "$1" || { file=$(printenv "$1_FILE") && cat "$file"; }; }
+if [ -n "$PG_MAJOR" ] || [ "$PORT" = 5432 ]; then
+    user=$(get POSTGRES_USER || echo postgres)
+    set -- postgresql "$user" "$(get POSTGRES_PASSWORD)" "$(get POSTGRES_DB || echo "$user")"
+elif [ -n "$MARIADB_VERSION$MYSQL_VERSION" ] || [ "$PORT" = 3306 ]; then
+    user=$(get MARIADB_USER || get MYSQL_USER) && name=PASSWORD || { user=root name=ROOT_PASSWORD; }
+    set -- mysql "$user" "$(get "MARIADB_$name" || get "MYSQL_$name")" "$(get MARIADB_DATABASE || get MYSQL_DATABASE)"
+elif [ -n "$REDIS_VERSION$VALKEY_VERSION" ] || [ "$PORT" = 6379 ]; then
+    set -- redis "${REDISCLI_AUTH:+default}" "$REDISCLI_AUTH" ""
+fi
+printf '%s\n' "$@"
