@@ -21,9 +21,11 @@
 
 static const struct flag FLAGS_UP[] = {
     {"alerts", FLAG_TEXT, "URL", "Webhook, chat or Alertmanager URL that receives alerts, or @FILE", AT(alerts)},
-    {"backup", FLAG_TEXT, "REPOSITORY", "Location for nightly off-site backups, with credentials as for flotilla offsite init", AT(backup)},
+    {"backup", FLAG_TEXT, "REPOSITORY", "Location for nightly off-site backups, with credentials as for flotilla offsite init; with --restore, also the ID of a backup", AT(backup)},
     {"backup-ssh-key", FLAG_TEXT, "FILE", "Private key for an SFTP repository", AT(ssh_key)},
     {"backup-known-hosts", FLAG_TEXT, "FILE", "Host keys of the SFTP server", AT(known_hosts)},
+    {"restore", FLAG_TEXT, "KEYFILE", "Restore a lost cluster on these machines, from the newest off-site backup", AT(restore)},
+    {"cluster", FLAG_TEXT, "ID", "With --restore, the cluster to restore from a shared repository", AT(cluster)},
     {"email", FLAG_TEXT, "ADDRESS", "Contact address for the CA of the gateway's certificates", AT(email)},
     {"acme-directory", FLAG_TEXT, "URL", "ACME directory of that CA (default: Let's Encrypt)", AT(acme_directory)},
     {"acme-ca", FLAG_TEXT, "FILE", "CA certificates of a private ACME server", AT(acme_ca)},
@@ -49,7 +51,8 @@ static const struct cli_command COMMANDS[] = {
      "it uses the machines of the current context. It asks before it changes a cluster that is in use,\n"
      "and before a flag replaces a setting that the cluster already has.\n",
      "  flotilla cluster up root@a root@b root@c --alerts https://hooks.slack.com/services/...\n"
-     "  flotilla cluster up root@a root@b root@c root@d          add a machine\n",
+     "  flotilla cluster up root@a root@b root@c root@d          add a machine\n"
+     "  flotilla cluster up root@x root@y root@z --restore backup.key\n",
      FLAGS_OF(FLAGS_UP), .run = up_run_up},
     {"cluster upgrade", "[MACHINE...]", "Upgrade a cluster over ssh, one node at a time",
      "Installs the version of this command, or that of --from, without downtime. The command takes a\n"

@@ -11,6 +11,7 @@ cd / || exit
 config=/etc/flotilla/flotilla.yaml
 clients=/etc/flotilla/service-clients
 removed=/etc/flotilla/removed
+restored=/etc/flotilla/restored
 lock=/run/flotilla-setup.lock
 uploads=/var/lib/flotilla-setup
 # The package only suggests WireGuard's tools, because they in turn recommend a kernel.
@@ -90,6 +91,7 @@ facts() {
     ! has_firewall || echo "firewall yes"
     ! has_old_firewall || echo "old_firewall yes"
     [ ! -e $removed ] || echo "removed yes"
+    if [ -e "$(journal)" ]; then echo "restore unfinished"; elif [ -e $restored ]; then echo "restore finished"; fi
     if is_installed; then
         echo "installed yes"
     elif [ -e /var/lib/flotilla/identity ]; then
@@ -432,4 +434,39 @@ offsite_key() {
         with_token '' offsite init "$@" -- "$key" "$location" >&2
     fi
     cat "$key"
+}
+
+# ---- restoring a cluster
+
+# Prints the path of the journal that flotilla offsite restore keeps until it has restored all data.
+journal() { echo "$(realpath -m $config).restore"; }
+restore_journal() { cat "$(journal)" 2>/dev/null || cat $restored; }
+forget_restore() { rm -f $restored; }
+
+# start_restore FLAG... reads the repository's file. The restore continues, and holds the lock, if the connection is lost.
+start_restore() {
+    cat >"$scratch/restore.key"
+    : >"$scratch/restore.out"
+    echo -1 >"$scratch/restore.code"
+    if [ -e "$(journal)" ]; then cp "$(journal)" $restored; else forget_restore; fi
+    {
+        code=0
+        with_token '' offsite restore --yes "$@" -- "$scratch/restore.key" || code=$?
+        # The backups to choose from help only if the restore has not begun.
+        [ -e "$(journal)" ] || [ -e $restored ] || with_token '' offsite list -- "$scratch/restore.key" 2>/dev/null || true
+        echo $code >"$scratch/restore.new"
+        mv "$scratch/restore.new" "$scratch/restore.code"
+    } </dev/null >>"$scratch/restore.out" 2>&1 &
+}
+
+# follow_restore LINES prints the exit code, or -1 while the restore runs, and then its output after so many lines.
+follow_restore() {
+    cat "$scratch/restore.code"
+    tail -n "+$(($1 + 1))" "$scratch/restore.out"
+}
+
+# succeed_member NAME LABELS
+succeed_member() {
+    grep -q '^name *:' $config || run_flotilla cluster configure name "$1"
+    [ -z "$2" ] || inherit_labels "$2"
 }

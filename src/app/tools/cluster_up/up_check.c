@@ -26,9 +26,6 @@ static const char *const OWN_PORTS[] = {"peer_port", "http_port", "http_tls_port
 static const char *const PUBLIC_PORTS[] = {"gateway_port", "gateway_tls_port", "http_tls_port"};
 static const char *const CLUSTER_PORTS[] = {"peer_port", "last_service_port"};
 
-#define FAIL_CHECK(up, machine, ...)                                                               \
-    ((up)->failed_checks++, (void)up_fail(up, machine, __VA_ARGS__))
-
 static bool is_installed(const struct up_machine *machine)
 {
     return up_first(machine->facts, "installed")[0] != '\0';
@@ -66,9 +63,9 @@ static int inspect_all(struct up *up)
                           UP_NO_INPUT)) {
             CLIENT_TRY(up_inspect(up, machine));
         } else {
-            FAIL_CHECK(up, machine,
-                       "an older Flotilla is installed: run flotilla cluster upgrade first, "
-                       "with all machines of its cluster");
+            UP_FAIL_CHECK(up, machine,
+                          "an older Flotilla is installed: run flotilla cluster upgrade first, "
+                          "with all machines of its cluster");
         }
     }
     return CLIENT_OK;
@@ -97,19 +94,19 @@ static void check_membership(struct up *up)
     const char *obstacle = up_membership_obstacle(up, up->first->status);
     const uint64_t level = client_number(json_object_get(up->first->status, "level"), "level");
     if (obstacle != NULL) {
-        FAIL_CHECK(up, up->first, "%s", obstacle);
+        UP_FAIL_CHECK(up, up->first, "%s", obstacle);
     } else if (level < LEVEL_FOURTH) {
-        FAIL_CHECK(up, up->first,
-                   "the cluster is at feature version %" PRIu64
-                   ": when all its nodes are upgraded, run "
-                   "flotilla members level --raise on that machine",
-                   level);
+        UP_FAIL_CHECK(up, up->first,
+                      "the cluster is at feature version %" PRIu64
+                      ": when all its nodes are upgraded, run "
+                      "flotilla members level --raise on that machine",
+                      level);
     }
     UP_MACHINES_FOREACH(machine, up)
     {
         if (has_data(machine) && strcmp(client_text(machine->node, "cluster_id"),
                                         client_text(up->first->node, "cluster_id")) != 0) {
-            FAIL_CHECK(
+            UP_FAIL_CHECK(
                 up, machine,
                 "its node has %s, and is not in the cluster of %s: leave the machine out, or "
                 "run flotilla join --move-aside there, which stops its services and keeps its "
@@ -117,9 +114,9 @@ static void check_membership(struct up *up)
                 client_text(machine->node, "data"), up->first->name);
         }
         if (up->work.words.count == 0 && up_was_removed(up, machine)) {
-            FAIL_CHECK(up, machine,
-                       "the machine was removed from its cluster: drop it from the context with "
-                       "flotilla cluster remove, or name the machines to add it again");
+            UP_FAIL_CHECK(up, machine,
+                          "the machine was removed from its cluster: drop it from the context with "
+                          "flotilla cluster remove, or name the machines to add it again");
         }
     }
 }
@@ -135,14 +132,14 @@ static int check_ports(struct up *up, struct up_machine *machine)
         const char *user =
             up_format(up, "%.*s", (int)strcspn(machine->output, "\n"), machine->output);
         if (user[0] != '\0' && !(is_installed(machine) && strcmp(user, "flotilla") == 0)) {
-            FAIL_CHECK(up, machine,
-                       "port %s is in use by %s: stop that program, or give it another port", port,
-                       user);
+            UP_FAIL_CHECK(up, machine,
+                          "port %s is in use by %s: stop that program, or give it another port",
+                          port, user);
         }
     }
     if (up_is_true(machine->node, "http_tls_is_loopback")) {
-        FAIL_CHECK(up, machine,
-                   "http-tls is a loopback address: remove it from /etc/flotilla/flotilla.yaml");
+        UP_FAIL_CHECK(up, machine,
+                      "http-tls is a loopback address: remove it from /etc/flotilla/flotilla.yaml");
     }
     return CLIENT_OK;
 }
@@ -191,7 +188,7 @@ static int check_clocks(struct up *up)
     const char *skew = up_format(up, "the clock of %s is %.1f s ahead of that of %s", ahead->name,
                                  (double)(highest_ms - lowest_ms) / 1000, behind->name);
     if (highest_ms - lowest_ms >= CLOCK_FAILURE_MS) {
-        FAIL_CHECK(up, NULL, "%s: run timedatectl set-ntp true on both", skew);
+        UP_FAIL_CHECK(up, NULL, "%s: run timedatectl set-ntp true on both", skew);
     } else if (highest_ms - lowest_ms >= CLOCK_WARNING_MS) {
         up_print("  Warning: %s. Run timedatectl set-ntp true on both.", skew);
     } else if (unsynchronized[0] != '\0') {
@@ -381,7 +378,7 @@ static void check_cluster_ports(struct up *up, const json_t *probes, struct up_m
             const char *ports = up_format(up, "%s,%s-%s", port_of(up, target, "peer_port"),
                                           port_of(up, target, "first_service_port"),
                                           port_of(up, target, "last_service_port"));
-            FAIL_CHECK(
+            UP_FAIL_CHECK(
                 up, target, "%s cannot connect to %s. %s%s", blocked,
                 up_host_port(up, target->peer_host, client_number(target->node, CLUSTER_PORTS[i])),
                 network_mismatch(up, target), firewall_advice(up, target, ports, sources));
@@ -407,7 +404,7 @@ static void check_public_ports(struct up *up, const json_t *probes, struct up_ma
     if (target->session.is_indirect) {
         up_print("  Warning: %s is behind a jump host, and %s", target->name, problem);
     } else {
-        FAIL_CHECK(up, target, "%s", problem);
+        UP_FAIL_CHECK(up, target, "%s", problem);
     }
 }
 
@@ -487,7 +484,11 @@ int up_check(struct up *up)
     up_print("Checking nodes, ports and clocks");
     CLIENT_TRY(inspect_all(up));
     CLIENT_TRY(stop_after_failed_checks(up, ""));
-    check_membership(up);
+    if (up->options.restore != NULL) {
+        up_check_restore(up);
+    } else {
+        check_membership(up);
+    }
     UP_MACHINES_FOREACH(machine, up)
     {
         CLIENT_TRY(check_ports(up, machine));
@@ -495,8 +496,8 @@ int up_check(struct up *up)
         prefer_network_of_cluster(up, machine);
         machine->peer_host = json_string_value(json_array_get(peer_candidates(up, machine), 0));
         if (machine->peer_host == NULL) {
-            FAIL_CHECK(up, machine, "the machine has no address %s",
-                       up->options.network != NULL ? "in --network" : "other than loopback");
+            UP_FAIL_CHECK(up, machine, "the machine has no address %s",
+                          up->options.network != NULL ? "in --network" : "other than loopback");
         } else if (network_mismatch(up, machine)[0] != '\0') {
             up_print("  Warning: %s: %s", machine->name, network_mismatch(up, machine));
         }

@@ -68,7 +68,12 @@ static int inspect(const struct client *client, const struct local_node *node,
         local_node_is_half_cleared(node) ? NULL : local_node_describe_user_data(node),
         "secret_file", given->secret_file, "http_names", given->http_names, "tls_certificate",
         given->tls_certificate, "public", node->config.gateway.is_public);
+    const char *user_data =
+        json_object_get(more, "data") != NULL ? local_node_describe_data_beyond_setup(node) : NULL;
     (void)json_object_update_new(json, more);
+    (void)json_object_update_new(json, json_pack("{ss ss*}", "user_data",
+                                                 user_data != NULL ? user_data : "", "name",
+                                                 given->name));
     const int code = client_print_json(client, json);
     json_decref(json);
     return code;

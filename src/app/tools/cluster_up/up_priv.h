@@ -17,6 +17,8 @@
 /* The arguments of a flotilla command that a machine sends to its own node with the context's
  * token. */
 #define UP_FLOTILLA(up, ...) SSH_ARGS("with_token", (up)->token, __VA_ARGS__)
+#define UP_FAIL_CHECK(up, machine, ...)                                                            \
+    ((up)->failed_checks++, (void)up_fail(up, machine, __VA_ARGS__))
 #define UP_MACHINES_FOREACH(machine, up)                                                           \
     for (struct up_machine * (machine) = (up)->machines; (machine) < (up)->machines + (up)->count; \
          (machine)++)
@@ -29,6 +31,8 @@ struct up_options {
     const char *network;
     const char *alerts;
     const char *backup;
+    const char *restore;
+    const char *cluster;
     const char *ssh_key;
     const char *known_hosts;
     const char *email;
@@ -76,6 +80,8 @@ struct up {
     const char *acme_ca;
     const char *ssh_key;
     const char *known_hosts;
+    const char *restore_key;
+    const char *backup_id; /* the backup that --restore uses, or NULL for the newest one */
 };
 
 /* ---- up_machines.c --------------------------------------------------------------------------- */
@@ -172,6 +178,16 @@ int up_prepare_tunnel(struct up *up);
 /* If the cluster is to be encrypted, waits until the tunnel works between all machines. */
 int up_await_tunnel(struct up *up);
 
+/* ---- up_restore.c ---------------------------------------------------------------------------- */
+
+/* Chooses `first`, and counts each machine with user data as a failed check. */
+void up_check_restore(struct up *up);
+int up_confirm_restore(struct up *up);
+/* Makes the first machine the only member of the restored cluster, whose services are stopped. */
+int up_restore_state(struct up *up);
+/* Call this when all machines have joined. */
+int up_restore_data(struct up *up);
+
 /* ---- up_members.c ---------------------------------------------------------------------------- */
 
 struct up_removal {
@@ -189,6 +205,8 @@ struct up_removal {
 int up_find_removal(struct up *up, struct up_removal *removal);
 /* Returns the host of the member's peer address, or "" for NULL. */
 const char *up_member_host(struct up *up, const json_t *member);
+/* Returns the labels that the operator has set, from all comma-separated labels of a node. */
+const char *up_operator_labels(struct up *up, struct bytes labels);
 /* Exchanges the old machine for its replacement in every saved context of the cluster. */
 int up_update_contexts(struct up *up, const struct up_removal *removal);
 

@@ -184,6 +184,17 @@ static bool is_set_by_node(struct bytes label)
            bytes_has_prefix(label, BYTES_LITERAL("flotilla."));
 }
 
+const char *up_operator_labels(struct up *up, struct bytes labels)
+{
+    const char *list = "";
+    for (struct bytes label; text_next_item(&labels, &label) && label.len > 0;) {
+        if (!is_set_by_node(label)) {
+            list = up_list_add(up, list, up_format(up, "%.*s", BYTES_PRINT(label)));
+        }
+    }
+    return list;
+}
+
 /* The labels are "" if the member has never offered itself for instances. */
 static int query_labels(struct up *up, const struct up_removal *removal, struct bytes *ret_labels)
 {
@@ -201,12 +212,7 @@ static int read_labels(struct up *up, struct up_removal *removal)
 {
     struct bytes rest;
     CLIENT_TRY(query_labels(up, removal, &rest));
-    for (struct bytes label; text_next_item(&rest, &label) && label.len > 0;) {
-        if (!is_set_by_node(label)) {
-            removal->labels =
-                up_list_add(up, removal->labels, up_format(up, "%.*s", BYTES_PRINT(label)));
-        }
-    }
+    removal->labels = up_operator_labels(up, rest);
     return CLIENT_OK;
 }
 

@@ -34,6 +34,34 @@ static int read_option_file(struct up *up, const char *path, const char **ret_te
     return err == ERR_OK ? CLIENT_OK : cli_file_failed(up->work.call, path, note.text, NULL);
 }
 
+/* With --restore, a value of --backup that is no location chooses the backup. */
+static int read_restore_options(struct up *up)
+{
+    struct up_options *options = &up->options;
+    if (options->restore == NULL) {
+        return options->cluster == NULL ? CLIENT_OK
+                                        : cli_usage(up->work.call, "--cluster requires --restore");
+    }
+    if (up->work.words.count == 0) {
+        return cli_usage(up->work.call, "--restore requires the new machines, as in root@a root@b");
+    }
+    if (options->backup != NULL && strpbrk(options->backup, ":/") == NULL) {
+        up->backup_id = options->backup;
+        options->backup = NULL;
+    }
+    if (up->backup_id != NULL && options->cluster != NULL) {
+        return cli_usage(up->work.call, "--backup ID and --cluster exclude each other");
+    }
+    CLIENT_TRY(read_option_file(up, options->restore, &up->restore_key));
+    const json_t *key = up_parse(up, up->restore_key);
+    return up_has(key, "repository", "") || up_has(key, "password", "")
+               ? cli_file_failed(up->work.call, options->restore,
+                                 "the file is not the key file of a backup repository",
+                                 "specify the file that flotilla cluster up --backup or flotilla "
+                                 "offsite init has written")
+               : CLIENT_OK;
+}
+
 static int read_options(struct up *up)
 {
     const struct up_options *options = &up->options;
@@ -45,6 +73,7 @@ static int read_options(struct up *up)
     if (options->encrypt && options->no_encryption) {
         return cli_usage(up->work.call, "--encrypt and --no-encryption exclude each other");
     }
+    CLIENT_TRY(read_restore_options(up));
     up->alerts_url = options->alerts;
     if (options->alerts != NULL && options->alerts[0] == '@') {
         CLIENT_TRY(read_option_file(up, options->alerts + 1, &up->alerts_url));
@@ -351,10 +380,13 @@ static int join_machine(struct up *up, struct up_machine *machine)
                      SSH_ARGS("cat", client_text(first->node, "secret_file")), UP_NO_INPUT));
     const char *member =
         up_host_port(up, first->peer_host, client_number(first->node, "peer_port"));
-    CLIENT_TRY(up_do(up, machine, "join the cluster",
-                     SSH_ARGS("join_cluster", member, machine->peer_host,
-                              up_was_removed(up, machine) ? "--move-aside" : NULL),
-                     bytes_of_str(first->output)));
+    /* The checks of a restore have shown that such data is only that of an earlier set-up. */
+    const bool moves_aside = up_was_removed(up, machine) ||
+                             (up->options.restore != NULL && !up_has(machine->node, "data", ""));
+    CLIENT_TRY(up_do(
+        up, machine, "join the cluster",
+        SSH_ARGS("join_cluster", member, machine->peer_host, moves_aside ? "--move-aside" : NULL),
+        bytes_of_str(first->output)));
     return up_inspect(up, machine);
 }
 
@@ -453,11 +485,12 @@ void up_print_cluster(struct up *up, const char *result)
 static void print_summary(struct up *up)
 {
     up_print_cluster(up, "The cluster is ready");
-    up_print("Commands now use this cluster, through the context \"%s\".\n"
-             "Next: point your domain at the machines, and in your project run flotilla init "
-             "--host DOMAIN, "
-             "then flotilla deploy",
-             up->context_name);
+    up_print("Commands now use this cluster, through the context \"%s\".\nNext: %s",
+             up->context_name,
+             up->options.restore != NULL
+                 ? "point your domains at the new machines"
+                 : "point your domain at the machines, and in your project run flotilla init "
+                   "--host DOMAIN, then flotilla deploy");
 }
 
 static int add_to_context(struct up *up, const struct up_machine *machine)
@@ -503,6 +536,7 @@ static int set_up_nodes(struct up *up)
 {
     CLIENT_TRY(up_install(up, up->machines, up->count));
     CLIENT_TRY(up_set_up_firewalls(up));
+    CLIENT_TRY(up->options.restore != NULL ? up_restore_state(up) : CLIENT_OK);
     CLIENT_TRY(prepare_first(up));
     CLIENT_TRY(set_up_tokens_and_context(up));
     CLIENT_TRY(up_prepare_tunnel(up));
@@ -515,18 +549,19 @@ static int set_up_nodes(struct up *up)
         CLIENT_TRY(expose_machine(up, machine));
     }
     CLIENT_TRY(up_await_tunnel(up));
+    CLIENT_TRY(up->options.restore != NULL ? up_restore_data(up) : CLIENT_OK);
     CLIENT_TRY(up_set_defaults(up));
     UP_MACHINES_FOREACH(machine, up)
     {
         CLIENT_TRY(finish_machine(up, machine));
     }
-    return CLIENT_OK;
+    return up_do(up, up->first, "finish", SSH_ARGS("forget_restore"), UP_NO_INPUT);
 }
 
 static int set_up_cluster(struct up *up)
 {
     CLIENT_TRY(up_check(up));
-    CLIENT_TRY(confirm_changes(up));
+    CLIENT_TRY(up->options.restore != NULL ? up_confirm_restore(up) : confirm_changes(up));
     bool is_first_upload = true;
     UP_MACHINES_FOREACH(machine, up)
     {

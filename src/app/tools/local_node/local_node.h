@@ -112,6 +112,9 @@ ERR_CHECKED enum err local_node_upgrade(const char *dir, struct err_note *note);
  * is no user data or no node. The result is reliable only while no server is running, because a
  * server modifies the files as they are read. */
 const char *local_node_describe_user_data(const struct local_node *node);
+/* Like local_node_describe_user_data, but what `flotilla cluster up` sets up is not user data:
+ * members, tokens, settings, its test service, its gateway settings and the backup schedule. */
+const char *local_node_describe_data_beyond_setup(const struct local_node *node);
 /* Like local_node_describe_user_data for the data directory of a stopped server, but membership in
  * a cluster does not count as user data. */
 const char *local_node_describe_member_data(const char *data);

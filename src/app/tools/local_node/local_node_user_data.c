@@ -47,6 +47,23 @@ static const struct {
             {"setting_", "settings"},
             {"member_join", "other members"}};
 
+/* The commands that `flotilla cluster up` causes. */
+static const struct {
+    const char *kinds; /* prefix of the command names */
+    const char *text;  /* that such a command contains */
+} SETUP[] = {{"access_", ""},
+             {"setting_", ""},
+             {"fleet_", "flotilla-setup"},
+             {"traffic_", "cluster up"},
+             {"sealed_", "flotilla.internal/"}};
+
+/* Each value also ignores what the previous one does. */
+enum ignored_data {
+    IGNORE_NOTHING,
+    IGNORE_MEMBERS,
+    IGNORE_SETUP
+};
+
 /* Returns the more certain of two results. Data that was found takes precedence over UNREADABLE,
  * because only found data counts while a server is running. */
 static const char *merge_user_data_findings(const char *a, const char *b)
@@ -72,8 +89,19 @@ static bool is_housekeeping_command(const struct machine_command *command)
            command->kind == TREE_CMD_END_SESSION;
 }
 
-static const char *user_data_in_raft_entry(const struct wal_seen *seen, bool ignores_members)
+static bool is_setup_command(struct bytes name, struct bytes payload)
 {
+    for (size_t i = 0; i < COUNT_OF(SETUP); i++) {
+        if (bytes_has_prefix(name, bytes_of_str(SETUP[i].kinds))) {
+            return memmem(payload.data, payload.len, SETUP[i].text, strlen(SETUP[i].text)) != NULL;
+        }
+    }
+    return false;
+}
+
+static const char *user_data_in_raft_entry(const struct wal_seen *seen, enum ignored_data ignored)
+{
+    const bool ignores_members = ignored >= IGNORE_MEMBERS;
     struct machine_command command;
     struct raft_config config;
     enum raft_entry_kind kind = wal_record_entry_kind(&seen->record);
@@ -89,7 +117,8 @@ static const char *user_data_in_raft_entry(const struct wal_seen *seen, bool ign
     }
     struct bytes name = bytes_of_str(machine_kind_name(&APP_MACHINE, command.kind));
     if (is_housekeeping_command(&command) ||
-        (ignores_members && bytes_has_prefix(name, BYTES_LITERAL("member_")))) {
+        (ignores_members && bytes_has_prefix(name, BYTES_LITERAL("member_"))) ||
+        (ignored == IGNORE_SETUP && is_setup_command(name, seen->payload))) {
         return NULL;
     }
     for (size_t i = 0; i < COUNT_OF(USES); i++) {
@@ -104,14 +133,14 @@ struct wal_user_data_scan {
     const char *use;
     bool has_beginning; /* true if the log still has the cluster's first entry */
     bool has_groups;
-    bool ignores_members;
+    enum ignored_data ignored;
 };
 
 static void check_wal_record_for_user_data(void *context, const struct wal_seen *seen)
 {
     struct wal_user_data_scan *log = context;
     if (log->use == NULL && seen->state == WAL_SEEN_WHOLE && wal_record_is_entry(&seen->record)) {
-        log->use = user_data_in_raft_entry(seen, log->ignores_members);
+        log->use = user_data_in_raft_entry(seen, log->ignored);
         log->has_beginning =
             log->has_beginning || (seen->record.group == META_GROUP && seen->record.index == 1);
     }
@@ -139,9 +168,9 @@ static void note_nonempty_wal_group(void *context, const struct wal_group_seen *
 /* Returns a description of the user data in the write-ahead log, or NULL. Snapshots are no evidence
  * of use, since every backup creates some. The entries that a snapshot covers remain until their
  * segment is deleted. */
-static const char *scan_wal_for_user_data(struct disk *disk, bool ignores_members)
+static const char *scan_wal_for_user_data(struct disk *disk, enum ignored_data ignored)
 {
-    struct wal_user_data_scan log = {.ignores_members = ignores_members};
+    struct wal_user_data_scan log = {.ignored = ignored};
     const struct wal_inspector inspector = {check_wal_record_for_user_data, on_wal_corruption,
                                             on_wal_torn_write, note_nonempty_wal_group, &log};
     struct wal_report report;
@@ -156,12 +185,17 @@ static const char *scan_wal_for_user_data(struct disk *disk, bool ignores_member
 
 static const char *user_data_in_wal(struct disk *disk)
 {
-    return scan_wal_for_user_data(disk, false);
+    return scan_wal_for_user_data(disk, IGNORE_NOTHING);
 }
 
 static const char *user_data_in_member_wal(struct disk *disk)
 {
-    return scan_wal_for_user_data(disk, true);
+    return scan_wal_for_user_data(disk, IGNORE_MEMBERS);
+}
+
+static const char *user_data_beyond_setup_in_wal(struct disk *disk)
+{
+    return scan_wal_for_user_data(disk, IGNORE_SETUP);
 }
 
 /* ---- log lines and metrics ------------------------------------------------------------------- */
@@ -279,7 +313,9 @@ static const char *user_data_in_data_dir(const char *data, const char *(*of_log)
     struct stat ap_file;
     const char *user_data = find_user_data_at(data, of_log);
     (void)snprintf(path, sizeof(path), "%s/" GOSSIP_FILE, data);
-    if (stat(path, &ap_file) == 0 && ap_file.st_size > AP_FILE_HEADER_BYTES) {
+    /* The test service of the set-up leaves a record in the AP store. */
+    if (of_log != user_data_beyond_setup_in_wal && stat(path, &ap_file) == 0 &&
+        ap_file.st_size > AP_FILE_HEADER_BYTES) {
         user_data = merge_user_data_findings(user_data, "services");
     }
     (void)snprintf(path, sizeof(path), "%s/logs", data);
@@ -300,13 +336,30 @@ const char *local_node_describe_member_data(const char *data)
     return user_data_in_data_dir(data, user_data_in_member_wal);
 }
 
-const char *local_node_describe_user_data(const struct local_node *node)
+static const char *user_data_in_node(const struct local_node *node,
+                                     const char *(*of_log)(struct disk *disk))
 {
     local_node_switch_to_data_owner_uid(node, true);
-    const char *user_data = user_data_in_data_dir(node->config.cluster.data, user_data_in_wal);
+    const char *user_data = user_data_in_data_dir(node->config.cluster.data, of_log);
     local_node_switch_to_data_owner_uid(node, false);
     long holder = local_node_server_pid(node);
     bool is_changing = holder != 0 && holder != getpid();
     return is_changing && user_data != NULL && strcmp(user_data, UNREADABLE) == 0 ? NULL
                                                                                   : user_data;
+}
+
+const char *local_node_describe_user_data(const struct local_node *node)
+{
+    return user_data_in_node(node, user_data_in_wal);
+}
+
+const char *local_node_describe_data_beyond_setup(const struct local_node *node)
+{
+    const char *user_data = user_data_in_node(node, user_data_beyond_setup_in_wal);
+    if (user_data != NULL) {
+        return user_data;
+    }
+    /* Without any set-up, a record in the AP store is a user's registration. */
+    user_data = local_node_describe_user_data(node);
+    return user_data != NULL && strcmp(user_data, "services") == 0 ? user_data : NULL;
 }

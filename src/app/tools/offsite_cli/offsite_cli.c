@@ -55,6 +55,7 @@ static const struct flag FLAGS_STATUS[] = {CLI_FLAGS_COMMON};
 static const struct flag FLAGS_VERIFY[] = {FLAG_BACKUP};
 static const struct flag FLAGS_RESTORE[] = {
     {"nodes", FLAG_NUMBER, "N", "Wait until the cluster has N members, and spread the volumes over them (default 1)", AT(nodes)},
+    {"state-only", FLAG_SWITCH, NULL, "Stop before the volumes and services; run the command again without this flag to continue", AT(state_only)},
     {"peer-listen", FLAG_TEXT, "HOST[:PORT]", "Address at which other nodes reach this machine (default: its only address)", AT(peer_listen)},
     {"config", FLAG_TEXT, "FILE", "The server's configuration file (default " LOCAL_NODE_SETTINGS ")", AT(config)},
     FLAG_BACKUP, FLAG_WAIT, CLI_FLAG_YES};
@@ -98,7 +99,8 @@ static const struct cli_command COMMANDS[] = {
     {"offsite restore", "FILE", "Restore a lost cluster, starting on this empty machine",
      "Run it as root. It restores the state, starts the server, prints the command with which other\n"
      "machines join, restores the volumes, and starts the services and jobs. After a failure, run it\n"
-     "again to resume. Asks for confirmation on a terminal.\n",
+     "again to resume. Asks for confirmation on a terminal. flotilla cluster up --restore does all this\n"
+     "from your own computer, and also secures the machines.\n",
      "  flotilla offsite restore backup.key --nodes 3\n",
      FLAGS_OF(FLAGS_RESTORE), LOCAL_ACTION(run_restore, 1, 1)},
     {"offsite restore-volume", "FILE VOLUME...", "Restore volumes from the newest backup, on any node",

@@ -31,7 +31,7 @@ struct cluster_restore {
     json_t *index;
     const char *journal_path;
     /* {"backup", "node", "done": {STEP: true}, "stopped": {SERVICE: true}, "schedule",
-     * "placement": {OLD NODE: NEW NODE}} */
+     * "placement": {OLD NODE: NEW NODE}}, and the index's "members" and "nodes" for `cluster up` */
     json_t *journal;
 };
 
@@ -65,14 +65,14 @@ static const char *data_dir(const struct cluster_restore *r)
 static int check_machine_is_empty(const struct cluster_restore *r)
 {
     const struct local_node *node = r->node;
-    const char *use = local_node_is_half_cleared(node) ? NULL : local_node_describe_user_data(node);
+    const char *use =
+        local_node_is_half_cleared(node) ? NULL : local_node_describe_data_beyond_setup(node);
     const long server = local_node_server_pid(node);
-    if (use != NULL || node->config.cluster.join != NULL) {
+    if (use != NULL) {
         (void)client_fail(r->o->client, CLIENT_FAILED,
-                          "the node on this machine has %s, but a restore needs an empty one",
-                          use != NULL ? use : "the setting \"join\"");
-        return client_next(CLIENT_FAILED, "restore on a newly installed machine, and let the "
-                                          "other machines join it afterwards");
+                          "the node on this machine has %s, but a restore needs an empty one", use);
+        return client_next(CLIENT_FAILED, "restore on new machines, as with flotilla cluster up "
+                                          "MACHINE... --restore KEYFILE");
     }
     if (server != 0 && node->unit_pid == 0) {
         return client_fail(r->o->client, CLIENT_FAILED,
@@ -102,6 +102,23 @@ static enum err install_cluster_secret(const struct cluster_restore *r, struct e
     return has_none ? ERR_OK : err;
 }
 
+/* The node may have been a member of an empty cluster. */
+static enum err remove_join_setting(const struct local_node *node, struct err_note *note)
+{
+    const struct local_node_setting_change change = {"join", NULL};
+    struct buf text;
+    if (node->config.cluster.join == NULL) {
+        return ERR_OK;
+    }
+    buf_init(&text, LOCAL_NODE_SETTINGS_MAX);
+    enum err err = local_node_settings_edit(buf_bytes(&node->text), &change, 1, &text, note);
+    if (err == ERR_OK) {
+        err = local_node_settings_write(node, buf_bytes(&text), note);
+    }
+    buf_done(&text);
+    return err;
+}
+
 /* Runs in a child process, whose exit releases the lock for `flotilla invite`. */
 static int replace_local_node(const struct cluster_restore *r, const char *state)
 {
@@ -110,6 +127,7 @@ static int replace_local_node(const struct cluster_restore *r, const char *state
     if (local_node_lock_for_changes(r->node, &note) != ERR_OK ||
         (r->node->has_unit && systemd_unit_control("stop", &note) != ERR_OK) ||
         local_node_clear(r->node, false, kept, &note) != ERR_OK ||
+        remove_join_setting(r->node, &note) != ERR_OK ||
         install_cluster_secret(r, &note) != ERR_OK) {
         return client_fail(r->o->client, CLIENT_FAILED, "%s", note.text);
     }
@@ -126,6 +144,7 @@ static int restore_state(const struct cluster_restore *r)
 {
     const char *state = NULL;
     CLIENT_TRY(offsite_download_cluster_state(r->o, r->index, &state));
+    CLIENT_TRY(save_journal(r));
     const pid_t pid = fork();
     if (pid == 0) {
         _exit(replace_local_node(r, state));
@@ -227,7 +246,7 @@ static int start_node_and_authenticate(const struct cluster_restore *r)
                                     OFFSITE_ARGS("invite", "--config", r->node->path,
                                                  address != NULL ? "--peer-listen" : NULL, address),
                                     false);
-    invite.output = STDOUT_FILENO;
+    invite.output = o->options->nodes > 1 ? STDOUT_FILENO : 0;
     if (offsite_run_child(o, &invite) != CLIENT_OK) {
         return client_next(CLIENT_FAILED, "flotilla offsite restore also accepts --peer-listen");
     }
@@ -292,17 +311,41 @@ static int remove_old_members(const struct cluster_restore *r)
     return mark_step_done_in_journal(r, "members");
 }
 
-static bool are_anonymous_volumes_unused(const json_t *answer, const void *unused)
+static bool are_volumes_unused(const json_t *answer, const void *list)
 {
-    const json_t *volumes = json_object_get(answer, CLI_ANONYMOUS_VOLUMES);
-    (void)unused;
-    JSON_IN_FOREACH (volume, volumes) {
-        const json_t *service = json_array_get(json_object_get(volume, "services"), 0);
-        if (json_is_true(json_object_get(service, "running"))) {
-            return false;
+    JSON_IN_FOREACH (volume, json_object_get(answer, list)) {
+        JSON_IN_FOREACH (service, json_object_get(volume, "services")) {
+            if (json_is_true(json_object_get(service, "running"))) {
+                return false;
+            }
         }
     }
     return true;
+}
+
+/* A service with backup.skip gets new, empty volumes when it starts. */
+static int delete_skipped_volumes(const struct cluster_restore *r)
+{
+    struct offsite_command_context *o = r->o;
+    const json_t *skipped = json_object_get(r->index, "skipped");
+    json_t *answer = NULL;
+    if (json_object_size(skipped) == 0) {
+        return CLIENT_OK;
+    }
+    CLIENT_TRY(offsite_poll_api_until(o, "the services with volumes to stop", CLI_VOLUMES,
+                                      are_volumes_unused, "volumes"));
+    CLIENT_TRY(offsite_api_get_json(o, CLI_VOLUMES, &answer));
+    JSON_IN_FOREACH (volume, json_object_get(answer, "volumes")) {
+        const char *name = client_text(volume, "name");
+        if (json_object_get(skipped, name) != NULL &&
+            !cli_fleet_field_is(volume, "directory", "")) {
+            const struct offsite_child_process_spec remove = offsite_flotilla_child_spec(
+                o, OFFSITE_ARGS("volume", "rm", "--purge", "--yes", "--", name), false);
+            offsite_print("volume %s: starts empty, because its service has backup.skip", name);
+            CLIENT_TRY(offsite_run_child(o, &remove));
+        }
+    }
+    return mark_step_done_in_journal(r, "skipped");
 }
 
 /* The state lists the anonymous volumes of the lost machines. This node has the ID of one of those
@@ -312,7 +355,7 @@ static int delete_saved_anonymous_volumes(const struct cluster_restore *r)
     struct offsite_command_context *o = r->o;
     json_t *answer = NULL;
     CLIENT_TRY(offsite_poll_api_until(o, "the services with anonymous volumes to stop", CLI_VOLUMES,
-                                      are_anonymous_volumes_unused, NULL));
+                                      are_volumes_unused, CLI_ANONYMOUS_VOLUMES));
     CLIENT_TRY(offsite_api_get_json(o, CLI_VOLUMES, &answer));
     const json_t *volumes = json_object_get(answer, CLI_ANONYMOUS_VOLUMES);
     JSON_IN_FOREACH (volume, volumes) {
@@ -516,8 +559,27 @@ static int resume_schedule(const struct cluster_restore *r)
     if (schedule != NULL && cli_fleet_field_is(schedule, "repository", shown)) {
         return offsite_put_schedule(r->o, schedule);
     }
+    if (cli_fleet_field_is(schedule, "repository", BACKUP_CLUSTER_LOCATION)) {
+        r->o->repository = offsite_keep_json_until_exit(
+            r->o, json_pack("{s:s}", "repository", BACKUP_CLUSTER_LOCATION));
+        return offsite_put_schedule(r->o, schedule);
+    }
     offsite_print("No backups are scheduled: run flotilla offsite schedule FILE.");
     return CLIENT_OK;
+}
+
+/* Without the record, the earlier backups only require --cluster and never expire. */
+static int take_over_backups(const struct cluster_restore *r)
+{
+    json_t *status = NULL;
+    CLIENT_TRY(offsite_api_get_json(r->o, OFFSITE_STATUS, &status));
+    if (offsite_record_succession(r->o, client_text(r->index, "id"),
+                                  client_text(status, "cluster_id")) != CLIENT_OK) {
+        return client_fail(r->o->client, CLIENT_OK,
+                           "warning: the restored cluster will not delete the earlier backups, and "
+                           "needs --cluster to restore from them");
+    }
+    return mark_step_done_in_journal(r, "succession");
 }
 
 static int run_restore(const struct cluster_restore *r)
@@ -529,8 +591,14 @@ static int run_restore(const struct cluster_restore *r)
     CLIENT_TRY(is_step_done(r, "paused") ? CLIENT_OK : stop_services_and_backups(r));
     CLIENT_TRY(is_step_done(r, "members") ? CLIENT_OK : remove_old_members(r));
     CLIENT_TRY(is_step_done(r, "anonymous") ? CLIENT_OK : delete_saved_anonymous_volumes(r));
+    CLIENT_TRY(is_step_done(r, "skipped") ? CLIENT_OK : delete_skipped_volumes(r));
+    CLIENT_TRY(is_step_done(r, "succession") ? CLIENT_OK : take_over_backups(r));
+    if (o->options->state_only) {
+        return CLIENT_OK;
+    }
     if (o->options->nodes > 1) {
-        offsite_print("Join the other machines now. The restore continues with %u members.",
+        offsite_print("Join the other machines now. The restore continues with %u members. Add "
+                      "--move-aside on a machine that flotilla cluster up has set up.",
                       (unsigned)o->options->nodes);
     }
     CLIENT_TRY(offsite_poll_api_until(o, "the other machines to join", OFFSITE_MEMBERS,
@@ -590,9 +658,11 @@ static int open_journal(struct cluster_restore *r)
     const uint64_t configured = r->node->plan.cluster.node.id;
     const json_t *first = json_array_get(json_object_get(r->index, "members"), 0);
     r->journal = offsite_keep_json_until_exit(
-        o, json_pack("{s:s,s:I,s:{},s:{},s:{}}", "backup", client_text(r->index, "id"), "node",
-                     (json_int_t)(configured != 0 ? configured : client_number(first, "id")),
-                     "done", "stopped", "placement"));
+        o,
+        json_pack("{s:s,s:I,s:{},s:{},s:{},s:O*,s:O*}", "backup", client_text(r->index, "id"),
+                  "node", (json_int_t)(configured != 0 ? configured : client_number(first, "id")),
+                  "done", "stopped", "placement", "members", json_object_get(r->index, "members"),
+                  "nodes", json_object_get(r->index, "nodes")));
     return CLIENT_OK;
 }
 
@@ -613,7 +683,7 @@ static int run_restore_via_local_api(struct cluster_restore *r, struct client *c
                            "the restore is unfinished: fix the cause, then run the same command "
                            "again to resume it");
     }
-    return finish_restore(r);
+    return r->o->options->state_only ? CLIENT_OK : finish_restore(r);
 }
 
 int offsite_restore(struct offsite_command_context *o)

@@ -114,7 +114,7 @@ static uint64_t current_retention(const json_t *status, const json_t *backups)
 {
     uint64_t count = 0;
     JSON_IN_FOREACH (backup, backups) {
-        count += cli_fleet_field_is(status, "cluster_id", offsite_cluster_of(backup)) &&
+        count += offsite_belongs_to(backup, client_text(status, "cluster_id")) &&
                  !offsite_has_tag(backup, "incomplete");
     }
     return client_number(status, "keep") > 0 ? client_number(status, "keep") : count;

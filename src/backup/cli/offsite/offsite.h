@@ -9,7 +9,7 @@
  *   state/       the output of `flotilla backup`
  *   secret       the cluster secret, if there is one
  *   index.json   {"version": 2, "time", "members", "volumes": {NAME: PART}, "logs": {NODE: PART},
- *                 "need_data": {SERVICE: true}}
+ *                 "need_data": {SERVICE: true}, "skipped": {VOLUME: true}, "nodes"}
  *
  * A PART is {"snapshot", "bytes", "time"}. That of a volume also has "node", "made" and
  * "consistent", and for a dump "service" and "restore". That of an anonymous volume has "owner",
@@ -81,6 +81,7 @@ struct offsite_options {
     uint64_t wait_s;
     uint64_t idle_timeout_s; /* 0 for none */
     bool logs;
+    bool state_only;
 };
 
 /* The state of one command. */
@@ -219,6 +220,12 @@ bool offsite_has_tag(const json_t *snapshot, const char *tag);
 /* Returns the rest of the snapshot's tag that begins with `prefix`, or "". */
 const char *offsite_tag_value(const json_t *snapshot, const char *prefix);
 const char *offsite_cluster_of(const json_t *snapshot);
+/* True if the cluster has made the snapshot, or has succeeded the cluster that made it. */
+bool offsite_belongs_to(const json_t *snapshot, const char *cluster);
+/* Records that `cluster` was restored from the backup `id`. It thereby succeeds the backup's
+ * cluster and all earlier restores of that cluster, except those that take another backup. */
+int offsite_record_succession(struct offsite_command_context *o, const char *id,
+                              const char *cluster);
 /* Returns the first snapshot in `list` that belongs to the cluster, or NULL. */
 const json_t *offsite_newest_of_cluster(const json_t *list, const char *cluster);
 /* Runs `restic backup` with `args` in the directory `cwd`, and returns the snapshot's ID. */

@@ -343,6 +343,7 @@ static int back_up_volumes(struct backup_run *run, const json_t *volumes)
         }
         if (is_skipped(o, volume)) {
             offsite_print("volume %s: left out because of backup.skip", name);
+            (void)json_object_set(json_object_get(run->index, "skipped"), name, json_true());
             continue;
         }
         json_t *part = offsite_keep_json_until_exit(
@@ -497,9 +498,11 @@ static int take_backup(struct backup_run *run)
     struct offsite_command_context *o = run->o;
     json_t *table = NULL;
     json_t *known = NULL;
+    json_t *nodes = NULL;
     const char *id = NULL;
     CLIENT_TRY(add_cluster_secret(run));
     CLIENT_TRY(offsite_api_get_json(o, OFFSITE_MEMBERS, &table));
+    CLIENT_TRY(offsite_api_get_json(o, CLI_FLEET_NODES, &nodes));
     json_t *members = json_object_get(table, "members");
     /* Removes only the locks of restic processes that have died. */
     const struct offsite_child_process_spec unlock =
@@ -508,9 +511,9 @@ static int take_backup(struct backup_run *run)
         return client_fail(o->client, CLIENT_FAILED, "restic cannot open the repository");
     }
     run->index = offsite_keep_json_until_exit(
-        o, json_pack("{s:i,s:s,s:O,s:{},s:{},s:{}}", "version", OFFSITE_INDEX_VERSION, "time",
-                     offsite_format_current_time(o), "members", members, "volumes", "logs",
-                     "need_data"));
+        o, json_pack("{s:i,s:s,s:O,s:{},s:{},s:{},s:{},s:O*}", "version", OFFSITE_INDEX_VERSION,
+                     "time", offsite_format_current_time(o), "members", members, "volumes", "logs",
+                     "need_data", "skipped", "nodes", json_object_get(nodes, "nodes")));
     /* The state is saved first. A message that is acknowledged meanwhile is then delivered again
      * after a restore, instead of missing from both the stream and the database. */
     CLIENT_TRY(offsite_api_get_json(o, CLI_VOLUMES, &known));

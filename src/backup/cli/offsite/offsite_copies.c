@@ -189,7 +189,7 @@ static int search_repository(struct offsite_command_context *o, void *context)
     JSON_IN_FOREACH (backup, backups) {
         /* An off-site repository may be shared with other clusters. */
         const bool is_own = offsite_is_cluster_location(o) || o->options->backup != NULL ||
-                            strcmp(offsite_cluster_of(backup), o->cluster_id) == 0;
+                            offsite_belongs_to(backup, o->cluster_id);
         const uint64_t time_ms = is_own ? time_of_wanted_data(o, search, backup) : 0;
         if (time_ms > search->time_ms) {
             search->repository = o->repository;

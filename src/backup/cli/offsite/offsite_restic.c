@@ -11,6 +11,10 @@
 #include <sys/mman.h>
 #include <unistd.h>
 
+/* Marks the snapshot that a restored cluster writes. Its other tags are the cluster, the sequence
+ * number of the newest backup at that time, and succeeds:ID for each predecessor. */
+#define SUCCESSION_TAG "flotilla-succession"
+
 enum {
     OUTPUT_MAX = 256 * 1024 * 1024
 };
@@ -87,25 +91,57 @@ static bool is_newer_snapshot(const json_t *snapshot, const json_t *other)
                                       : snapshot_time_ms(snapshot) > snapshot_time_ms(other);
 }
 
+static const char *current_owner(const json_t *snapshot)
+{
+    const char *successor = client_text(snapshot, "successor");
+    return successor[0] != '\0' ? successor : offsite_cluster_of(snapshot);
+}
+
+/* `list` is sorted, newest first. A cluster that has taken a backup since a succession still runs,
+ * so it keeps its backups. */
+static void note_successors(struct offsite_command_context *o, json_t *list,
+                            const json_t *successions)
+{
+    for (size_t i = 0; i < json_array_size(list); i++) {
+        json_t *snapshot = json_array_get(list, i);
+        const char *cluster = offsite_cluster_of(snapshot);
+        const char *tag =
+            json_array_size(successions) > 0 ? offsite_sprintf(o, "succeeds:%s", cluster) : "";
+        JSON_IN_FOREACH (succession, successions) {
+            if (offsite_has_tag(succession, tag) &&
+                offsite_sequence_of(offsite_newest_of_cluster(list, cluster)) <=
+                    offsite_sequence_of(succession)) {
+                (void)json_object_set_new(snapshot, "successor",
+                                          json_string(offsite_cluster_of(succession)));
+                break;
+            }
+        }
+    }
+}
+
 int offsite_list_snapshots_by_tag(struct offsite_command_context *o, const char *tag,
                                   json_t **ret_list)
 {
     json_t *found = run_child_for_json_output(
-        o, offsite_restic_child_spec(
-               o, OFFSITE_ARGS("snapshots", "--json", "--no-lock", "--tag", tag)));
+        o, offsite_restic_child_spec(o, OFFSITE_ARGS("snapshots", "--json", "--no-lock", "--tag",
+                                                     tag, "--tag", SUCCESSION_TAG)));
     if (!json_is_array(found)) {
         return fail_restic(o, "list the backups");
     }
-    json_t *sorted = offsite_keep_json_until_exit(o, json_array());
+    json_t *tagged = offsite_keep_json_until_exit(o, json_array());
+    json_t *successions = offsite_keep_json_until_exit(o, json_array());
     for (size_t i = 0; i < json_array_size(found); i++) {
         json_t *snapshot = json_array_get(found, i);
+        json_t *sorted = offsite_has_tag(snapshot, SUCCESSION_TAG) ? successions : tagged;
         size_t at = 0;
-        while (at < i && is_newer_snapshot(json_array_get(sorted, at), snapshot)) {
+        while (at < json_array_size(sorted) &&
+               is_newer_snapshot(json_array_get(sorted, at), snapshot)) {
             at++;
         }
         (void)json_array_insert(sorted, at, snapshot);
     }
-    *ret_list = sorted;
+    note_successors(o, tagged, successions);
+    *ret_list = tagged;
     return CLIENT_OK;
 }
 
@@ -137,10 +173,44 @@ const char *offsite_cluster_of(const json_t *snapshot)
     return offsite_tag_value(snapshot, "cluster:");
 }
 
+bool offsite_belongs_to(const json_t *snapshot, const char *cluster)
+{
+    return strcmp(offsite_cluster_of(snapshot), cluster) == 0 ||
+           strcmp(current_owner(snapshot), cluster) == 0;
+}
+
+int offsite_record_succession(struct offsite_command_context *o, const char *id,
+                              const char *cluster)
+{
+    json_t *backups = NULL;
+    const char *owner = "";
+    const char *written = NULL;
+    CLIENT_TRY(offsite_list_snapshots_by_tag(o, OFFSITE_TAG, &backups));
+    const char *tags =
+        offsite_sprintf(o, SUCCESSION_TAG ",cluster:%s," OFFSITE_SEQUENCE_TAG "%llu", cluster,
+                        (unsigned long long)offsite_sequence_of(json_array_get(backups, 0)));
+    JSON_IN_FOREACH (backup, backups) {
+        if (strncmp(client_text(backup, "id"), id, strlen(id)) == 0) {
+            owner = current_owner(backup);
+        }
+    }
+    JSON_IN_FOREACH (backup, backups) {
+        const char *tag = offsite_sprintf(o, ",succeeds:%s", offsite_cluster_of(backup));
+        if (strcmp(current_owner(backup), owner) == 0 && strstr(tags, tag) == NULL) {
+            tags = offsite_sprintf(o, "%s%s", tags, tag);
+        }
+    }
+    CLIENT_TRY(offsite_create_private_file(o, offsite_sprintf(o, "%s/succession", o->dir),
+                                           bytes_of_str(tags)));
+    return offsite_run_restic_backup(
+        o, OFFSITE_ARGS("backup", "--json", "--quiet", "--tag", tags, "succession"), o->dir,
+        &written);
+}
+
 const json_t *offsite_newest_of_cluster(const json_t *list, const char *cluster)
 {
     JSON_IN_FOREACH (snapshot, list) {
-        if (strcmp(offsite_cluster_of(snapshot), cluster) == 0) {
+        if (offsite_belongs_to(snapshot, cluster)) {
             return snapshot;
         }
     }
@@ -258,8 +328,7 @@ int offsite_pipe_part_to_command(struct offsite_command_context *o, const char *
 static bool has_several_clusters(const json_t *backups)
 {
     JSON_IN_FOREACH (backup, backups) {
-        if (strcmp(offsite_cluster_of(backup), offsite_cluster_of(json_array_get(backups, 0))) !=
-            0) {
+        if (strcmp(current_owner(backup), current_owner(json_array_get(backups, 0))) != 0) {
             return true;
         }
     }
@@ -269,7 +338,7 @@ static bool has_several_clusters(const json_t *backups)
 static int fail_listing_clusters_to_choose(struct offsite_command_context *o, const json_t *backups)
 {
     JSON_IN_FOREACH (backup, backups) {
-        const char *cluster = offsite_cluster_of(backup);
+        const char *cluster = current_owner(backup);
         if (offsite_newest_of_cluster(backups, cluster) == backup) {
             (void)client_fail(o->client, CLIENT_FAILED, "cluster %s: last backup by host %s at %s",
                               cluster, client_text(backup, "hostname"),

@@ -57,7 +57,7 @@ int offsite_mark_verified(struct offsite_command_context *o, const json_t *index
 
 static bool is_own(const struct retention *r, const json_t *snapshot)
 {
-    return strcmp(offsite_cluster_of(snapshot), r->o->cluster_id) == 0;
+    return offsite_belongs_to(snapshot, r->o->cluster_id);
 }
 
 static bool is_older_than(const json_t *object, uint64_t age_ms)

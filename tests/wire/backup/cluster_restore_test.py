@@ -1,0 +1,56 @@
+#!/usr/bin/env python3
+"""`flotilla cluster up --restore` on the production fixture. The cases are one story, in this order.
+
+`make check-backups` tells a longer one, with three machines, S3 and real databases. Usage: cluster_restore_test.py PROGRAM. Needs root.
+"""
+
+import pathlib
+import sys
+from typing import Any
+
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / "lib"))
+from offsite_rig import expect  # noqa: E402
+from production import Production, run_cases  # noqa: E402
+from rig import check, wait_until  # noqa: E402
+
+site = Production(1, offsite=True, settings={"name": "first", "labels": "disk=ssd"})
+before: dict[str, Any] = {}
+
+
+def restore(*args: object, expected: int = 0) -> str:
+    return site.flotilla("cluster", "up", "--from", "/usr/local/bin/flotilla", "--restore", "backup.key", *args, expected=expected)
+
+
+def protections() -> dict[str, Any]:
+    return {"ca": site.flotilla("cluster", "ca"), "settings": {row["name"]: row["value"] for row in site.json("settings", "ls")},
+            "gateway": site.json("gateway")}
+
+
+def a_restore_refuses_a_machine_with_user_data() -> None:
+    site.flotilla("secret", "set", "notes/pin", given="4711")
+    site.deploy("notes", listen="none", run="exec sleep 9999", volumes=["notes"], env={"PIN": "secret:notes/pin"},
+                place={"require": ["node=first", "disk=ssd"]})
+    site.deploy("cache", listen="none", run="exec sleep 9999", volumes=["cache"], backup={"skip": True})
+    site.flotilla("exec", "notes", "--", "sh", "-c", "echo saved >$VOLUME_NOTES/file")
+    site.operator.sh("cp .config/flotilla/backup-*.key backup.key")
+    expect(site.flotilla("backups", "now"), "is complete")
+    before.update(protections())
+    expect(restore(site.machines[0].destination, "--yes", expected=1), "needs machines without user data", "nothing was changed")
+
+
+def a_machine_that_cluster_up_has_made_becomes_the_old_cluster() -> None:
+    site.machines[0].power_off()
+    new = site.add_machine()
+    new.run("rm", "/etc/flotilla/flotilla.yaml")
+    site.flotilla("cluster", "up", new.destination, "--from", "/usr/local/bin/flotilla", "--acme-directory", site.pebble.directory,
+                  "--acme-ca", "acme-ca.pem")
+    expect(restore(new.destination, expected=1), "OLD CLUSTER ARE OFF", "add --yes")
+    expect(restore(new.destination, "--yes"), "Restored the cluster as of", 'through the context "m1"', "cache: starts empty")
+    check(protections() == before, f"{protections()} differs from {before}")
+    check(site.flotilla("exec", "notes", "--", "sh", "-c", "cat $VOLUME_NOTES/file; echo $PIN") == "saved\n4711\n", "the data is not back")
+    expect(site.flotilla("exec", "cache", "--", "echo", "running"), "running")
+    wait_until("the schedule has taken a backup", lambda: site.json("offsite", "status")["succeeded"], 120, 0.2)
+
+
+if __name__ == "__main__":
+    sys.exit(run_cases(site, [a_restore_refuses_a_machine_with_user_data, a_machine_that_cluster_up_has_made_becomes_the_old_cluster]))
