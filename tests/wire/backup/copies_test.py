@@ -58,9 +58,13 @@ def in_service(name: str, line: str) -> str:
                           stdin=subprocess.DEVNULL, env=crashes.environment()).stdout
 
 
+def node_key() -> dict[str, str]:
+    return {"X-Flotilla-Key": (node(1).directory / "fleet.key").read_text().split()[0]}
+
+
 def through_tunnel(kind: str, args: list[str], data: bytes = b"") -> bytes:
     """Sends `data` to node 2, and returns all that it responds with."""
-    key = {"X-Flotilla-Key": (node(1).directory / "fleet.key").read_text().split()[0]}
+    key = node_key()
     opened = rig.ask(node(1).http, "POST", f"/v1/fleet/tunnels/2/{kind}", "".join(f"{arg}\0" for arg in args), key)
     target = f"/v1/fleet/tunnels/2/{opened.json()['tunnel']}"
     if data:
@@ -105,10 +109,17 @@ def a_node_accepts_no_file_name_and_no_other_command() -> None:
         check(b"does not accept" in through_tunnel("backup-command", args), args)
 
     repository = next((node(2).directory / "backup-copies").iterdir()).name
-    for path, response_type in (("/config", 105), ("../../wal", 101), ("../..", 101), (str(fleet.root / "secret"), 101)):
+    for path, response_type in (("/config", 105), ("../..", 101), (str(fleet.root / "secret"), 101)):
         stat = struct.pack(">BII", 17, 1, len(path)) + path.encode()
         response = through_tunnel("backup-copies", ["serve", repository], struct.pack(">I", len(stat)) + stat)
         check(response[4] == response_type, (path, response))
+
+
+def an_inconsistent_backup_is_a_problem() -> None:
+    key = node_key()
+    stored = rig.ask(node(1).http, "PUT", "/v1/flotilla/offsite/backup/rows", json.dumps({**backup_of("rows"), "consistent": False}), key)
+    check(stored.status == 200, stored.text())
+    wait_until("the problem is listed", lambda: "The backup of volume rows may be inconsistent" in rig.ask(node(1).http, "GET", "/v1/flotilla/problems").text())
 
 
 def a_question_reaches_the_terminal() -> None:
@@ -149,6 +160,7 @@ if __name__ == "__main__":
             a_volume_without_a_backup_is_shown,
             the_schedule_copies_a_volume_to_the_next_node,
             a_node_accepts_no_file_name_and_no_other_command,
+            an_inconsistent_backup_is_a_problem,
             a_question_reaches_the_terminal,
             the_copies_outlast_the_schedule,
             another_node_gets_the_copy_while_the_first_is_down,

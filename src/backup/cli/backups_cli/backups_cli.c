@@ -81,7 +81,7 @@ static const struct cli_topic TOPIC = {"backups", "Backups of volumes and databa
     "A backup has the volumes and the cluster's state. The program restic stores it encrypted and\n"
     "incrementally, on another node of the cluster or off-site. These commands run on a node, so your\n"
     "computer needs neither restic nor a key file. With ACLs, all but backups status require a token\n"
-    "with acl = write and fleet = write.\n",
+    "with acl = write, fleet = write and operator = read.\n",
     CLI_ROWS(COMMANDS)};
 
 const struct cli_table BACKUPS_CLI = {

@@ -70,6 +70,15 @@ static void the_warning_comes_early_on_a_large_disk_and_never_after_two_reserves
     assert_int_equal(budget_warning_bytes(500000 * mib, 3000 * mib), 6000 * mib);
 }
 
+static void backups_stop_before_the_warning(void **state)
+{
+    (void)state;
+    const uint64_t mib = UINT64_C(1) << 20;
+    assert_int_equal(budget_min_free_for_backups(500000 * mib, 128 * mib), 16384 * mib);
+    assert_int_equal(budget_min_free_for_backups(20000 * mib, 128 * mib), 2000 * mib);
+    assert_int_equal(budget_min_free_for_backups(1000 * mib, 128 * mib), 384 * mib);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -77,6 +86,7 @@ int main(void)
         cmocka_unit_test(a_use_frees_slightly_more_than_required),
         cmocka_unit_test(a_needed_release_fits_when_publishes_are_rejected),
         cmocka_unit_test(the_warning_comes_early_on_a_large_disk_and_never_after_two_reserves),
+        cmocka_unit_test(backups_stop_before_the_warning),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
