@@ -87,6 +87,7 @@ export const reason = {
   'does not have the sidecar\'s volumes (`flotilla restart {0}` moves both there)':
     '没有 Sidecar 的数据卷（“flotilla restart {0}”会把两者都迁移到数据卷所在节点）',
   'does not have volume {0}, which must be on the same node': '没有数据卷 {0}，而它必须位于同一节点',
+  'has {0}, and each member of a replica group needs its own node': '已有 {0}，而副本组的每个成员都需要独立的节点',
   'does not suit the services of its volumes': '不满足共用其数据卷的服务的要求',
   'its anonymous volumes are on {0}, which is unreachable: waiting for that node to return. To start without their data, stop the service, delete them with `flotilla volume rm`, and start it':
     '匿名数据卷所在的节点 {0} 不可达，正在等待其恢复。如需放弃这些数据，请先停止服务，用“flotilla volume rm”删除数据卷，再启动服务',

@@ -275,7 +275,7 @@ OWN_KEYS: list[Mapping[str, object]] = [
     {**PROCESS, "dir": ".", "ignore": "a", "gitignore": True, "include": "b", "prepare": "true", "writable": "c", "release": "true", "port": 80,
      "aliases": "other", "listen": "port", "protocol": "http", "ports": "admin", "tags": "a", "meta": {"a": "b"}, "metrics": "/metrics", "private_tmp": True,
      "withhold_registration": True, "route": "shop-staging.example.com/*", "auth": "team", "private_paths": "/admin", "lease": "1m",
-     "limit": {"cpu": 1, "cpu_max": 1, "memory": "1GiB", "disk": "1GiB", "pids": 9, "files": 99}, "place": {"spread": "zone", "require": "a=b", "per_node": 1},
+     "limit": {"cpu": 1, "cpu_max": 1, "memory": "1GiB", "disk": "1GiB", "pids": 9, "files": 99}, "place": {"spread": "zone", "require": "a=b", "per_node": 1, "replica_group": "db"},
      "health": {"ready": {"get": "/"}, "live": {"run": "true"}, "start": "1m", "watchdog": "1m"}, "restart": {"when": "never", "budget": 1, "within": "1m"},
      "stop": {"delay": "1s", "drain": "1s", "signal": "SIGINT", "grace": "1s"}, "test": {"gate": "true", "smoke": "true", "timeout": "1m"},
      "scale": {"min": 0, "max": 2, "window": "1m", "stabilization_window": "1m", "idle": "1m", "hold": "1s", "held": 1,

@@ -114,6 +114,7 @@ static const char *const KEYS[][2] = {
     {"place.spread", "Node label to spread instances over, such as zone"},
     {"place.require", "Labels that a node must have, such as disk=ssd"},
     {"place.per_node", "Maximum instances of one release per node"},
+    {"place.replica_group", "Name shared by services that replicate each other's volumes: each gets its own node, and starts empty on another if its node is removed"},
     {"health.ready", "Readiness probe: {get: PATH}, {grpc: true} with an optional service, {run: COMMAND} or {notify: true}, with every, timeout, fails and host (the Host header; by default the route's host). By default an instance is ready when $PORT accepts a connection"},
     {"health.live", "Liveness probe (get, grpc or run); an instance that fails it is restarted"},
     {"health.start", "Time allowed to become ready"},

@@ -7,6 +7,7 @@
 
 #include "fleet/fleet_priv.h"
 #include "fleet/fleet_project.h"
+#include "level/level.h"
 #include "manifest/manifest_project.h"
 
 #define TARGET_REMOVED                                                                             \
@@ -71,7 +72,9 @@ static enum err visit_release_volumes(void *context, const struct fleet_row *row
             walk->is_running,
             is_current && walk->is_paused,
             walk->manifest.backup.skip,
-            manifest_volume_at(&walk->manifest, i).is_read_only};
+            manifest_volume_at(&walk->manifest, i).is_read_only,
+            walk->manifest.project,
+            walk->manifest.place.replica_group};
         TRY(walk->visit(walk->context, &user));
     }
     return ERR_OK;
@@ -233,11 +236,25 @@ static enum err cancel_volume_copy(struct apply *a, struct fleet_row *row)
     return request_directory_deletion(a, row->name, next, row->volume.home);
 }
 
+/* Returns ERR_NOT_FOUND if the plan gives a member of a replica group a new volume in place of one
+ * on a removed node. */
+static enum err check_home_remains(struct apply *a, uint32_t home, uint32_t assigned)
+{
+    struct fleet_row node;
+    uint32_t level = 0;
+    TRY(level_read_active(a->txn, &level));
+    return level < LEVEL_FIFTH || home == assigned
+               ? ERR_OK
+               : fleet_get_row(a->txn, FLEET_NODE, BYTES_LITERAL(""), home, &node);
+}
+
 enum err fleet_assign_volume(struct apply *a, struct bytes name, uint32_t node)
 {
     struct fleet_row row;
     enum err err = fleet_get_row(a->txn, FLEET_VOLUME, name, 0, &row);
+    err = err == ERR_OK ? check_home_remains(a, row.volume.home.node, node) : err;
     if (err == ERR_NOT_FOUND) {
+        TRY(cancel_volume_copy(a, &row));
         row.volume = (struct fleet_volume){.home = {.node = node}, .created_ms = a->time_ms};
     } else if (err != ERR_OK || row.volume.next.id == 0) {
         return err;

@@ -104,6 +104,8 @@ struct fleet_service_volume_claim {
     bool is_paused;  /* a restore has stopped the service, and no command has changed it since */
     bool skips_backup; /* the release has backup.skip */
     bool is_read_only;
+    struct bytes project;
+    struct bytes replica_group;
 };
 
 typedef enum err fleet_volume_user_fn(void *context, const struct fleet_service_volume_claim *user);

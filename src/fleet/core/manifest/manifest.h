@@ -114,6 +114,8 @@ struct manifest_place {
     struct bytes spread;
     struct shape_list require; /* labels that a node must have, e.g. "disk=ssd" */
     uint32_t per_node;         /* maximum instances of one release per node; 0 for no limit */
+    /* the services of a project that have the same value replicate each other's volumes */
+    struct bytes replica_group;
 };
 
 /* A health probe. At most one of `get`, `grpc`, `run`, `exec` and `notify` is set. If none is set,

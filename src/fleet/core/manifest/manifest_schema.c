@@ -244,6 +244,7 @@ static const struct shape_field PLACE_FIELDS[] = {
     {FIELD(_place, spread, 1, TEXT), .fault = validate_label_text},
     {FIELD(_place, require, 2, TEXTS), ITEMS, .fault = validate_required_label},
     {FIELD(_place, per_node, 3, COUNT), .least = 1, .most = MANIFEST_COUNT_MAX},
+    {FIELD(_place, replica_group, 4, TEXT), .level = LEVEL_FIFTH, .fault = manifest_validate_name},
 };
 static const struct shape PLACE = SHAPE_OF(PLACE_FIELDS);
 

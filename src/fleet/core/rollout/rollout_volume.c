@@ -3,7 +3,10 @@
  *
  * A service that mounts several volumes needs all of them on one node, and it may be deployed after
  * the services that create them. So new volumes follow the other volumes of their `volume_group`,
- * and prefer the node of the volumes to which the deployed services and jobs connect them. */
+ * and prefer the node of the volumes to which the deployed services and jobs connect them.
+ *
+ * The services of a `place.replica_group` have their volumes on different nodes. A member whose
+ * node was removed gets new volumes, provided that another member still has its data. */
 #include "rollout/rollout_priv.h"
 
 /* A volume of an instance that this plan starts. Its row may not exist yet. */
@@ -143,16 +146,60 @@ static void prefer_node_for_group(struct rollout_service_evaluation *eval,
     prefer_nodes_that_fit(eval->round, needs, 0);
 }
 
+/* Closes the nodes that have a volume of another member of the service's replica group. Returns
+ * false if there is no such node. */
+static bool close_nodes_of_replicas(struct rollout_service_evaluation *eval,
+                                    const struct manifest *manifest)
+{
+    struct rollout_planning_round *round = eval->round;
+    struct volume_graph graph = {&round->service_arena, NULL};
+    const struct bytes group = manifest->place.replica_group;
+    bool has_replica = false;
+    if (group.len == 0) {
+        return false;
+    }
+    rollout_record_error(round, fleet_each_volume_user(round->input->txn, add_volume_link, &graph));
+    for (const struct volume_link *link = graph.links; link != NULL; link = link->next) {
+        const struct fleet_service_volume_claim *claim = &link->claim;
+        if (!bytes_eq(claim->replica_group, group) ||
+            !bytes_eq(claim->project, manifest->project) || bytes_eq(claim->service, eval->name)) {
+            continue;
+        }
+        const struct rollout_node_state *machine =
+            rollout_find_node_state(round, node_of_volume(round, manifest, claim->volume));
+        if (machine != NULL) {
+            has_replica = true;
+            round->nodes[machine - round->machines].closed = ROLLOUT_FORMAT(
+                eval, "has %.*s, and each member of a replica group needs its own node",
+                BYTES_PRINT(claim->service));
+        }
+    }
+    return has_replica;
+}
+
+/* fleet_assign_volume requires that the node's row is gone, which follows the removal. */
+static bool is_node_removed(struct rollout_planning_round *round, uint32_t node)
+{
+    struct fleet_row row;
+    return rollout_find_node_state(round, node) == NULL &&
+           fleet_get_row(round->input->txn, FLEET_NODE, BYTES_LITERAL(""), node, &row) ==
+               ERR_NOT_FOUND;
+}
+
 void rollout_restrict_to_volume_node(struct rollout_service_evaluation *eval,
                                      const struct manifest *manifest)
 {
     struct rollout_planning_round *round = eval->round;
+    const bool has_replica = close_nodes_of_replicas(eval, manifest);
     struct bytes first = {NULL, 0};
     uint32_t home = 0;
     bool is_split = false;
     for (uint32_t i = 0; i < manifest->volumes.count; i++) {
         const struct bytes name = manifest_volume_at(manifest, i).name;
         const uint32_t node = node_of_volume(round, manifest, name);
+        if (has_replica && is_node_removed(round, node)) {
+            continue;
+        }
         if (home == 0) {
             home = node;
             first = name;

@@ -1,4 +1,5 @@
 /* Tests `rollout.order`, and the placement of services that share volumes. */
+#include "level/level.h"
 #include "rollout_rig.h"
 
 #define STOP_FIRST  "rollout.order=stop-first;rollout.watch=0;"
@@ -165,6 +166,54 @@ static void jobs_that_have_not_run_yet_connect_volumes(void **state)
                      112);
 }
 
+#define MEMBER "place.replica_group=db;rollout.watch=0;limit.memory=1M;"
+
+static void set_up_group_of_two(void)
+{
+    OK(level_raise_encode(LEVEL_FIFTH, &s.w->body));
+    run_now(SETTING_CMD_PUT);
+    submit(MEMBER "name=one;volumes=a");
+    deploy(MEMBER "name=two;volumes=b", 1000);
+}
+
+/* With a memory limit, other services would all go to the fullest node. */
+static void each_member_of_a_replica_group_needs_its_own_node(void **state)
+{
+    (void)state;
+    set_up_group_of_two();
+    deploy(MEMBER "name=three;volumes=c", 1000);
+    assert_int_equal(node_of_volume("a") * 100 + node_of_volume("b") * 10 + node_of_volume("c"),
+                     123);
+    deploy(MEMBER "volumes=d", 1000);
+    assert_non_null(strstr(text_of(read_deployment().waiting), "n2: has two, and each member"));
+    deploy(MEMBER "name=other;project=blog;volumes=blog-e", 1000);
+    assert_int_not_equal(node_of_volume("blog-e"), 0);
+}
+
+static void a_replica_gets_a_new_volume_only_when_its_node_is_removed(void **state)
+{
+    (void)state;
+    set_up_group_of_two();
+    s.cut_ms[1] = s.w->time_ms;
+    advance_time(10 * MINUTES);
+    assert_int_equal(node_of_volume("b"), 2);
+    s.cut_ms[1] = 0;
+    s.members[1] = s.members[2];
+    s.member_count = 2;
+    advance_time(MINUTES);
+    assert_int_equal(node_of_volume("b"), 3);
+}
+
+static void a_replica_group_that_has_lost_all_data_does_not_start_empty(void **state)
+{
+    (void)state;
+    set_up_group_of_two();
+    s.members[0] = s.members[2];
+    s.member_count = 1;
+    advance_time(10 * MINUTES);
+    assert_int_equal(node_of_volume("a") * 10 + node_of_volume("b"), 12);
+}
+
 /* Returns the reason for which a command of this kind rejects the manifest, or NULL. */
 static const char *rejection_of(const char *fields, uint16_t kind)
 {
@@ -213,6 +262,9 @@ int main(void)
         STORY(new_volumes_follow_their_group),
         STORY(the_first_volume_of_a_group_goes_where_all_services_fit),
         STORY(jobs_that_have_not_run_yet_connect_volumes),
+        STORY(each_member_of_a_replica_group_needs_its_own_node),
+        STORY(a_replica_gets_a_new_volume_only_when_its_node_is_removed),
+        STORY(a_replica_group_that_has_lost_all_data_does_not_start_empty),
         STORY(options_of_volumes_need_a_container_and_feature_level_4),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
