@@ -3,6 +3,7 @@ backup:
   # The dump has all databases and roles.
   dump: |
 {{?imported}}    {{>login_postgres.sh}}
+{{?keys}}    export PGHOST={{name}} PGPASSWORD="$POSTGRES_PASSWORD" # the primary
     exec pg_dumpall --clean --if-exists
   # A role that the new server already has keeps its password. The rows are counted for "verify".
   restore: |

@@ -5,6 +5,7 @@ rows = {
   'wire_connect': {},
   # make check-backups runs all cases.
   'wire_databases': {'args': [wire_program, 'postgres_loads_roles_databases_and_extensions_and_keeps_its_password'], 'tags': ['slow']},
+  'wire_add_ha': {},
   'wire_volume_parts': {'timeout': 600},
   'wire_copies': {'timeout': 900, 'tags': ['unsanitized']},
   'wire_cluster_restore': {'timeout': 600, 'tags': ['slow']},

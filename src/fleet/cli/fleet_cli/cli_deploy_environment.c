@@ -166,7 +166,11 @@ static json_t *suggest_need(const struct review *r, struct bytes entry)
             json_pack("{ss}", "SPRING_CLOUD_ZOOKEEPER_DISCOVERY_ROOT", "/${project}/services"));
         return json_string("znode:/${project}");
     }
-    if (own_prefix(need.kind) == NULL || is_offered(r, kind, need.name)) {
+    char text[MANIFEST_NAME_MAX];
+    const bool is_own = need.kind == ACCESS_NEED_KEY &&
+                        bytes_eq(bytes_of(need.name.data, bytes_find(need.name, '/')),
+                                 manifest_project_label(r->s->manifest.project, text));
+    if (is_own || own_prefix(need.kind) == NULL || is_offered(r, kind, need.name)) {
         return json_sprintf("%.*s", BYTES_PRINT(entry));
     }
     const bool is_root = need.kind == ACCESS_NEED_ZNODE && need.name.len == 1;

@@ -38,6 +38,7 @@ static const struct flag FLAGS_INIT[] = {
     {"no-dockerfile", FLAG_SWITCH, NULL, "Run the project as a process, even if it has a Dockerfile",
      offsetof(struct project_init_options, no_dockerfile)}};
 static const struct flag FLAGS_ADD[] = {
+    {"ha", FLAG_SWITCH, NULL, "Run PostgreSQL on three nodes, with automatic failover", offsetof(struct project_add_options, is_replicated)},
     {"version", FLAG_TEXT, "N", "Use this version of the image, such as 16", offsetof(struct project_add_options, version)},
     {"for", FLAG_LIST, "SERVICE,...", "Connect these services (default: those that run the project's code)",
      offsetof(struct project_add_options, services)},
@@ -91,6 +92,7 @@ static const struct cli_command COMMANDS[] = {
      "DATABASE_URL or REDIS_URL, and the variables of Spring Boot. The command needs no cluster;\n"
      "flotilla deploy starts the database.\n",
      "  flotilla add postgres\n"
+     "  flotilla add postgres --ha\n"
      "  flotilla add redis cache --version 7.4 --for web,worker\n",
      FLAGS_OF(FLAGS_ADD), .run = project_add_run},
     {"deploy", "[FILE]", "Deploy the services of a service file",

@@ -152,6 +152,31 @@ static int choose_name(struct addition *a, const char *given)
     return CLIENT_OK;
 }
 
+/* Sets the values of add_postgres_ha.yaml, whose image has several major versions. */
+static int prepare_replication(struct addition *a, const char *version)
+{
+    const char *name = a->project.name;
+    char member[MANIFEST_NAME_MAX + sizeof("-a")];
+    if (strcmp(a->kind->program, "postgres") != 0) {
+        return cli_usage(a->call, "--ha is available only for postgres");
+    }
+    if (strlen(version) != 2 || strcmp(version, "13") < 0 || strcmp(version, "17") > 0) {
+        return cli_usage(a->call, "with --ha, --version takes a major version from 13 to 17");
+    }
+    for (const char *letter = "abc"; *letter != '\0'; letter++) {
+        (void)snprintf(member, sizeof(member), "%s-%c", name, *letter);
+        if (find_service_index(&a->before, bytes_of_str(member)) < a->before.count) {
+            (void)client_fail(a->project.client, CLIENT_FAILED, "%s already has a service named %s",
+                              a->options.file, member);
+            return client_next(CLIENT_FAILED,
+                               "choose another name: flotilla add postgres NAME --ha");
+        }
+    }
+    project_set(&a->project, "keys", "%s%s",
+                a->before.at->manifest.project.len > 0 ? "${project}/" : "", name);
+    return CLIENT_OK;
+}
+
 static int expand_entries(struct addition *a)
 {
     struct detected_project *p = &a->project;
@@ -176,7 +201,10 @@ static int expand_entries(struct addition *a)
     if (strcmp(upper, a->kind->variable) != 0) {
         project_set(p, "own_url", "%s", upper);
     }
-    CHECK_OK(project_template_expand(a->kind->template, p->values, &a->entries));
+    const bool is_replicated = a->options.is_replicated;
+    CLIENT_TRY(is_replicated ? prepare_replication(a, version) : CLIENT_OK);
+    CHECK_OK(project_template_expand(is_replicated ? "add_postgres_ha.yaml" : a->kind->template,
+                                     p->values, &a->entries));
     return CLIENT_OK;
 }
 
@@ -269,6 +297,10 @@ static void print_summary(const struct addition *a)
     const char *own_url = json_string_value(json_object_get(a->project.values, "own_url"));
     bool has_users = false;
     (void)printf("Added the service \"%s\" to %s.\n", name, a->options.file);
+    if (a->options.is_replicated) {
+        (void)printf("It leads to the primary among %s-a, %s-b and %s-c, which need three nodes.\n",
+                     name, name, name);
+    }
     for (size_t i = 0; i < a->before.count; i++) {
         const struct manifest *m = &a->before.at[i].manifest;
         has_users = has_users || a->is_user[i];

@@ -14,6 +14,7 @@ struct project_add_options {
     const char *version;
     const char *services; /* the list of --for */
     const char *file;
+    bool is_replicated; /* --ha */
 };
 
 int project_init_run(const struct cli_call *call);

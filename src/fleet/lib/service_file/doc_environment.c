@@ -355,3 +355,25 @@ enum err doc_environment_apply(struct doc_environment *environment, struct doc *
     }
     return ERR_OK;
 }
+
+enum err doc_environment_expand_project(struct doc *services, struct arena *arena,
+                                        struct err_note *note)
+{
+    static const char *const KEYS[] = {"needs", "env"};
+    char label[MANIFEST_NAME_MAX];
+    struct merge m = {.editor = {.tree = arena, .note = note},
+                      .environment = BYTES_LITERAL("${environment}")};
+    for (struct doc *at = services->first; at != NULL; at = at->next) {
+        const struct doc *project = doc_find(at, "project");
+        if (project == NULL || doc_find(at, "provides") == NULL) {
+            continue;
+        }
+        m.label = manifest_project_label(project->text, label);
+        for (size_t i = 0; i < COUNT_OF(KEYS); i++) {
+            struct doc *value = doc_edit_find(at, KEYS[i]);
+            unlink_entry(at, value);
+            append_entry(at, value != NULL ? copy_value(&m, value) : NULL);
+        }
+    }
+    return m.editor.full ? err_note_set(note, ERR_TOO_LARGE, "the file is too large") : ERR_OK;
+}

@@ -32,6 +32,11 @@ ERR_CHECKED enum err doc_environment_apply(struct doc_environment *environment,
                                            struct doc *services, struct arena *arena,
                                            struct err_note *note);
 
+/* Replaces ${project} in the `needs` and `env` of the services that have `provides`, so that a
+ * database has keys of its own in every environment. Returns ERR_TOO_LARGE with a note. */
+ERR_CHECKED enum err doc_environment_expand_project(struct doc *services, struct arena *arena,
+                                                    struct err_note *note);
+
 /* Return the value that an applied block, which may be NULL, gives to a key of the service or to a
  * variable in its `env`. The result is NULL if the service inherits the value. */
 const struct doc *doc_environment_find_override(const struct doc *block, struct bytes service,

@@ -401,6 +401,7 @@ static enum err read_services(struct bytes text, struct bytes name, struct bytes
         return err_note_set(note, ERR_TOO_LARGE, "the file is too large");
     }
     if (services != NULL) {
+        TRY(doc_environment_expand_project(services, arena, note));
         TRY(read_service_list(&(struct service_list){services, environment.excluded.first, file.at},
                               arena, &file, note));
     } else {

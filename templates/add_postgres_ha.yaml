@@ -1,0 +1,186 @@
+# HAProxy forwards connections to the primary among {{name}}-a, {{name}}-b and {{name}}-c.
+{{name}}:
+  image: haproxy:3.2-alpine
+  port: 5432
+  protocol: tcp
+  scale: 3
+  after: {{name}}-c
+  # The services that have {{name}} in "needs" start after it, and get these variables.
+  provides:
+    DATABASE_URL: postgresql://app:${secret:{{name}}-password}@{{address}}/app
+    {{own_url}}: postgresql://app:${secret:{{name}}-password}@{{address}}/app
+    SPRING_DATASOURCE_URL: jdbc:postgresql://{{address}}/app
+    SPRING_DATASOURCE_USERNAME: app
+    SPRING_DATASOURCE_PASSWORD: secret:{{name}}-password
+  health: {ready: {run: 'wget -q -O /dev/null http://127.0.0.1:8008/ready', every: 5s, fails: 12}}
+  rollout: {steps: none, watch: off}
+  run: |
+    cat >/tmp/haproxy.cfg <<'END'
+    global
+      maxconn 1000
+    defaults
+      timeout connect 2s
+      timeout check 3s
+      timeout client 24d
+      timeout server 24d
+      option tcpka
+    listen primary
+      bind :5432
+      option httpchk
+      http-check connect default linger
+      http-check send meth GET uri /primary
+      # The status says that the member holds the leader lock, and the role that its promotion has finished.
+      http-check expect status 200
+      http-check expect rstring '"role": "(master|primary)"'
+      default-server check port 8008 inter 500ms fastinter 100ms fall 3 rise 1 on-marked-down shutdown-sessions
+      server a {{name}}-a:5432
+      server b {{name}}-b:5432
+      server c {{name}}-c:5432
+    frontend readiness
+      mode http
+      bind 127.0.0.1:8008
+      monitor-uri /ready
+      monitor fail unless { nbsrv(primary) eq 1 }
+    END
+    exec haproxy -db -f /tmp/haproxy.cfg
+# The backups of this member's volume have the whole database, and a restore of that volume applies to all members.
+{{name}}-a: &{{name}}-member
+  image: ghcr.io/zalando/spilo-17:4.0-p3
+  port: 5432
+  expose: [8008]
+  protocol: tcp
+  volumes: ['{{name}}-data:/var/lib/postgresql']
+  place: {replica_group: {{name}}}
+  generate_secrets: [{{name}}-password, {{name}}-patroni-password]
+  needs: ['key:{{keys}}/']
+  provides: {}
+  env: &{{name}}-env
+    MEMBER: {{name}}-a
+    KEYS: {{keys}}
+    PG_MAJOR: '{{version}}'
+    PATH: /usr/lib/postgresql/{{version}}/bin:/usr/local/bin:/usr/bin:/bin
+    PGDATA: /var/lib/postgresql/pgdata
+    PGHOST: /tmp
+    PGUSER: app
+    POSTGRES_PASSWORD: secret:{{name}}-password
+    PATRONI_RESTAPI_USERNAME: patroni
+    PATRONI_RESTAPI_PASSWORD: secret:{{name}}-patroni-password
+    PATRONICTL_CONFIG_FILE: /tmp/patroni.yaml
+  # A new member first copies the whole database.
+  health: {ready: {run: pg_isready --host 127.0.0.1}, start: 6h}
+  rollout: {watch: off, deadline: 6h}
+  container: {user: postgres, shm_size: 256MiB}
+  stop: {signal: SIGINT, grace: 60s}
+  run: |
+    set -e
+    umask 077
+    cd /var/lib/postgresql
+    fail() { echo "$*" >&2; exit 1; }
+    identify() { pg_controldata 2>/dev/null | sed -n 's/^Database system identifier: *//p'; }
+    initialize() {
+      rm -rf new
+      echo "$POSTGRES_PASSWORD" >/tmp/password
+      initdb --username app --pwfile /tmp/password --encoding UTF8 --data-checksums new
+      echo 'CREATE DATABASE app' | postgres --single -D new postgres
+      mv -T new pgdata
+    }
+    [ ! -s pgdata/PG_VERSION ] || [ "$(cat pgdata/PG_VERSION)" = "$PG_MAJOR" ] ||
+      fail "The data is of PostgreSQL $(cat pgdata/PG_VERSION). Add a database of version $PG_MAJOR, and load a dump into it."
+
+    # The temporary copies that restore or verify a backup run without Patroni.
+    if [ -z "$CONSUL_ADDR" ] || [ "${SERVICE#restoring-}" != "$SERVICE" ]; then
+      [ -d pgdata ] || initialize
+      exec postgres -h 127.0.0.1 -k /tmp
+    fi
+
+    # This key holds ID:NODE. ID is the system identifier of the group's database, and the scope of Patroni's keys.
+    # NODE is the first member's node. A project that is created again has a new password, and so a new key.
+    key=$KEYS/current-$(echo "$POSTGRES_PASSWORD" | sha256sum | cut -c 1-8)
+    consul() { curl -s -m 5 -H "X-Consul-Token: $CONSUL_HTTP_TOKEN" "$@" "http://$CONSUL_ADDR/v1/kv/$key?raw"; }
+    read_key() {
+      reply=$(consul -w ' %{http_code}') && case $reply in *' 200') echo "${reply% *}" ;; *) [ "${reply##* }" = 404 ] ;; esac
+    }
+    another_is() {
+      for other in {{name}}-a {{name}}-b {{name}}-c; do
+        [ $other != "$MEMBER" ] && curl -fs -m 2 -o /dev/null "http://$other:8008/$1" && return
+      done
+      return 1
+    }
+    until current=$(read_key); do sleep 1; done
+    own=$(identify) id=${current%:*} deadline=$(($(date +%s) + 60))
+    if [ "$MEMBER" = {{name}}-a ] && [ -z "$own$id" ]; then
+      initialize
+      own=$(identify)
+    fi
+    until [ -n "$own" ] || another_is health; do
+      [ "$(date +%s)" -lt $deadline ] ||
+        fail "No member with data is running. Start one, or restore a backup. To start empty, run: flotilla kv delete $key"
+      sleep 1
+    done
+    if [ "$MEMBER" = {{name}}-a ] && [ -n "$own" ] && [ -n "$id" ] && [ "$own" != "$id" ]; then
+      if [ "${current#*:}" != "$NODE" ] && another_is health; then
+        echo "The backup has replaced a lost machine, and the group has newer data. Restore again to go back to the backup."
+      else
+        id=$own
+      fi
+    fi
+    id=${id:-$own}
+    [ -n "$id" ] || fail "The key $key is missing. Restart {{name}}-a."
+
+    # A member keeps a replaced database for a week, so that a restore can be undone.
+    if [ "$own" != "$id" ]; then
+      [ ! -d pgdata ] || { rm -rf "replaced-$own"; touch pgdata; mv pgdata "replaced-$own"; }
+      [ ! -d "replaced-$id" ] || mv "replaced-$id" pgdata
+    fi
+    if [ "$MEMBER" = {{name}}-a ]; then
+      until consul -f -o /dev/null -X PUT -d "$id:$NODE"; do sleep 1; done
+      while [ "$id" != "${current%:*}" ] && [ -n "$current" ] && another_is primary; do sleep 1; done
+    fi
+    while sleep 2; do
+      find . -maxdepth 1 -name 'replaced-*' -mtime +7 -exec rm -rf {} + || true
+      current=$(read_key) && [ -n "$current" ] && [ "${current%:*}" != "$id" ] && kill $$ && break
+    done &
+
+    cat >/tmp/patroni.yaml <<END
+    name: $MEMBER
+    namespace: $KEYS
+    scope: '$id'
+    restapi: {listen: '0.0.0.0:8008', connect_address: '$MEMBER:8008'}
+    # Without checks, a restart of the node's server causes no failover.
+    consul: {host: '$CONSUL_ADDR', token: '$CONSUL_HTTP_TOKEN', checks: []}
+    postgresql:
+      listen: 0.0.0.0:5432
+      connect_address: $MEMBER:5432
+      data_dir: $PGDATA
+      pgpass: /tmp/pgpass
+      authentication: {superuser: {username: app}, replication: {username: app}}
+      parameters: {unix_socket_directories: /tmp}
+      pg_hba: [local all all trust, host all all all scram-sha-256, host replication app all scram-sha-256]
+    END
+    # Patroni stores these settings once; patronictl edit-config changes them. With this section, an empty member could
+    # create a second database. A commit waits until a standby has it, and only that standby can take over.
+    [ ! -d pgdata ] || cat >>/tmp/patroni.yaml <<END
+    bootstrap:
+      dcs:
+        ttl: 20
+        loop_wait: 2
+        retry_timeout: 9
+        synchronous_mode: true
+        synchronous_mode_strict: true
+        postgresql: {use_pg_rewind: true, parameters: {max_slot_wal_keep_size: 8GB}}
+    END
+    export PATRONI_SUPERUSER_PASSWORD="$POSTGRES_PASSWORD" PATRONI_REPLICATION_PASSWORD="$POSTGRES_PASSWORD"
+    exec patroni /tmp/patroni.yaml
+  {{>backup_postgres.yaml}}
+{{name}}-b:
+  <<: *{{name}}-member
+  after: {{name}}-a
+  volumes: ['{{name}}-b-data:/var/lib/postgresql']
+  env: {<<: *{{name}}-env, MEMBER: {{name}}-b}
+  backup: {skip: true}
+{{name}}-c:
+  <<: *{{name}}-member
+  after: {{name}}-b
+  volumes: ['{{name}}-c-data:/var/lib/postgresql']
+  env: {<<: *{{name}}-env, MEMBER: {{name}}-c}
+  backup: {skip: true}
