@@ -25,7 +25,7 @@ PREFIX ?= /usr/local
 MESON_BUILD = build/build.ninja
 
 .PHONY: all run test coverage test-firewalls test-shop instruction-baseline bench bench-general bench-raft bench-zookeeper bench-queue bench-queue-memory bench-logs bench-search bench-metrics bench-mixed bench-traces bench-fleet bench-containers bench-https nats-stories witness-nats witness-natscli bench-grpc bench-calls witness-grpc witness-logcli witness-jaeger witness-moving bench-registry bench-consul consul-stories bench-dns witness-dns witness-agent witness-login witness-logql witness-rules witness-otel witness-promql witness-oidc witness-oauth2-proxy bench-auth witness-dubbo bench-failover bench-delay bench-restart bench-restore bench-blocks bench-waiting bench-removals bench-groups bench-scale bench-stack witness sim sim-sanitized sim-mutants explore \
-	fuzz guard-property witness-spellings explore-mutants chaos chaos-gateway chaos-zookeeper chaos-registry chaos-queue chaos-logs chaos-fleet chaos-containers chaos-problems chaos-healthy chaos-mutants bench-checks deb static package-build check-released check-package check-package-wire check-cluster-up check-tunnel check-tutorial check-restore check-spring check-frameworks check-compose check-patroni check-backups check-arm64 install clean format pages pictures bench-console gates check-fresh help
+	fuzz guard-property witness-spellings explore-mutants chaos chaos-gateway chaos-zookeeper chaos-registry chaos-queue chaos-logs chaos-fleet chaos-containers chaos-problems chaos-healthy chaos-mutants bench-checks deb static package-build check-released check-package check-package-wire check-cluster-up check-tunnel check-tutorial check-restore check-spring check-frameworks check-compose check-postgres-ha check-backups check-arm64 install clean format pages pictures bench-console gates check-fresh help
 
 all: $(MESON_BUILD)
 	ninja -C build
@@ -87,7 +87,7 @@ Compatibility with third-party software:
   check-frameworks      Generate, init and deploy a new project of each framework (needs root); STEPS=django selects some
   check-compose         Import and operate three Compose projects on three machines (needs root); STEPS=crash selects steps
   check-backups         Back up and restore real databases (needs root)
-  check-patroni         Take the primary of examples/patroni away on three machines (needs root)
+  check-postgres-ha     Fail over, replace and restore a replicated PostgreSQL (needs root); STEPS=partition selects steps
   consul-stories        Compare responses with Consul's in STORIES=200 random scenarios
   nats-stories          Compare responses with nats-server's in STORIES=200 random scenarios of each kind
   witness-agent         Test flotilla consul agent with the Consul CLI, an import and 200 agents
@@ -604,13 +604,13 @@ check-compose: $(MESON_BUILD)
 	ninja -C build flotilla
 	python3 tests/chaos/compose_projects.py build/flotilla $(STEPS)
 
-check-backups: $(MESON_BUILD)
+check-backups: $(MESON_BUILD) check-postgres-ha
 	ninja -C build flotilla
 	python3 tests/wire/backup/databases_test.py build/flotilla
 
-check-patroni: $(MESON_BUILD)
+check-postgres-ha: $(MESON_BUILD)
 	ninja -C build flotilla
-	python3 tests/chaos/patroni_failover.py build/flotilla $(STEPS)
+	python3 tests/chaos/postgres_ha.py build/flotilla $(STEPS)
 
 check-arm64: $(MESON_BUILD)
 	ninja -C build flotilla

@@ -1,16 +1,17 @@
-"""Inserts numbered rows at the name `postgres`, and appends the outcome of each attempt to /tmp/outcomes."""
+"""Inserts numbered rows at $DATABASE_URL, and appends the outcome of each attempt to $STATE_DIRECTORY/outcomes."""
 
 import itertools
+import os
 import time
 
 import psycopg2
 
 connection = None
-with open("/tmp/outcomes", "a", buffering=1) as outcomes:
+with open(os.environ["STATE_DIRECTORY"] + "/outcomes", "a", buffering=1) as outcomes:
     for number in itertools.count():
         try:
             if connection is None:
-                connection = psycopg2.connect(host="postgres", user="postgres", connect_timeout=3)
+                connection = psycopg2.connect(os.environ["DATABASE_URL"], connect_timeout=3)
                 connection.autocommit = True
             connection.cursor().execute("INSERT INTO numbers VALUES (%s)", (number,))
             outcome = "committed"

@@ -1,0 +1,236 @@
+#!/usr/bin/env python3
+"""Deploys `flotilla add postgres --ha` on the machines of `cluster up`, and takes the primary away while a client inserts rows.
+
+Usage: postgres_ha.py PROGRAM [STEP...]. The steps are in STEPS, and the default is all. Needs root, and the packages patroni, python3-consul
+and haproxy. With PATRONI_PACKAGES=DIRECTORY, the members run the Patroni that `pip install --target DIRECTORY` has installed.
+
+The stand-in for Spilo has what the template uses of that image: dash, curl, Patroni, PostgreSQL in /usr/lib/postgresql, and the user postgres,
+who owns /var/lib/postgresql. Source: postgres-appliance/Dockerfile and build_scripts in zalando/spilo, at the tag 4.0-p3.
+"""
+
+import json
+import os
+import pathlib
+import re
+import sys
+import tempfile
+import time
+from collections.abc import Callable
+from typing import Any
+
+ROOT = pathlib.Path(__file__).resolve().parents[2]
+sys.path.insert(0, str(ROOT / "tests/lib"))
+import database_images  # noqa: E402
+import images  # noqa: E402
+from machines import run  # noqa: E402
+from production import Machine, Production, missing_requirement  # noqa: E402
+from rig import check, wait_until  # noqa: E402
+
+LIMIT_S = 300
+FAILOVER_LIMIT_S = 30
+STEPS = ["server_restart", "switchover", "partition", "machine_loss", "replacement", "verification", "dropped_table", "release", "environment"]
+PATRONI_MODULES = ("patroni", "consul", "psycopg2", "psutil", "yaml", "click", "dateutil", "prettytable", "wcwidth", "urllib3", "requests", "idna",
+                   "certifi", "chardet", "charset_normalizer", "six.py", "cdiff.py")
+SERVICE_FILE = """project: shop
+isolated: true
+services:
+  writer:
+    run: exec python3 postgres_writer.py
+    dir: .
+    ignore: flotilla.yaml
+    listen: none
+    stop: {grace: 1s}
+    rollout: {steps: none, watch: off}
+"""
+
+
+def write_spilo(directory: pathlib.Path) -> str:
+    home = database_images.postgres_home()
+    replication = ("bin/pg_controldata", "bin/pg_basebackup", "bin/pg_rewind", "bin/pg_waldump", "lib/libpqwalreceiver.so")
+    tools = images.Layer().copy("/usr/bin/dash", "/usr/bin/curl", *(home / name for name in replication))
+    tools.symlink("/usr/bin/sh", "dash").directory("/var/lib/postgresql", uid=999, gid=999).whiteout("/var/lib/postgresql/data")
+    for name, module in (("patroni", "patroni.__main__ import main"), ("patronictl", "patroni.ctl import ctl as main")):
+        tools.file(f"/usr/local/bin/{name}", f'#!/usr/bin/python3\nfrom {module}\nif __name__ == "__main__":\n    main()\n', 0o755)
+    tools.copy(*pathlib.Path("/usr/lib/python3/dist-packages").glob("prettytable-*"))
+    packages = os.environ.get("PATRONI_PACKAGES", "")
+    if packages:
+        tools.copy(packages)
+    layers = [images.busybox(), database_images.server_layer("postgres"), images.python(*PATRONI_MODULES), tools]
+    return str(images.write(directory, layers, tag="spilo", Env=[images.PATH, "LC_ALL=C", f"PYTHONPATH={packages}"]).reference)
+
+
+class Database:
+    """The client runs beside db-c, so no step takes that member's machine away."""
+
+    def __init__(self, site: Production, directory: pathlib.Path) -> None:
+        self.site, self.directory = site, directory
+        self.forgotten = 0  # the outcomes before a restore
+
+    def shell(self, line: str, expected: int | None = 0) -> str:
+        return str(self.site.operator.sh(f"cd shop; {line}", expected))
+
+    def sql(self, statement: str, flags: str = "") -> list[str]:
+        return self.shell(f"flotilla exec {flags} writer -- sh -c 'psql $DATABASE_URL -XAtc \"{statement}\"' 2>/dev/null").split()
+
+    def outcomes(self) -> list[list[str]]:
+        lines = self.shell("flotilla exec writer -- sh -c 'cat $STATE_DIRECTORY/outcomes' || true").splitlines()
+        return [line.split() for line in lines if re.fullmatch(r"\w+ \d+ \d+\.\d+", line)]
+
+    def members(self) -> list[dict[str, Any]]:
+        output = self.shell("flotilla exec db-c -- patronictl list --format json 2>/dev/null || echo []")
+        return list(json.loads(output.splitlines()[-1]))
+
+    def member(self, role: str) -> str:
+        return str(wait_until(f"there is a {role}", lambda: next((row["Member"] for row in self.members() if row["Role"] == role), None), LIMIT_S, 1))
+
+    def volumes(self) -> dict[str, Any]:
+        """Returns each member's volume."""
+        listed = {volume["name"]: volume for volume in self.site.json("volume", "ls")}
+        return {"db-a": listed["shop-db-data"], "db-b": listed["shop-db-b-data"], "db-c": listed["shop-db-c-data"]}
+
+    def machine_of(self, member: str) -> Machine:
+        return self.site.machine_of(self.volumes()[member]["node_id"])
+
+    def wait_settled(self) -> None:
+        def is_settled() -> bool:
+            members = self.members()
+            return (sorted(row["Role"] for row in members if row["State"] in ("running", "streaming")) == ["Leader", "Replica", "Sync Standby"]
+                    and len({row.get("TL") for row in members}) == 1)
+
+        wait_until("the primary has two standbys", is_settled, LIMIT_S, 2)
+
+    def wait_for_commits(self) -> None:
+        start = wait_until("the client's outcomes are readable", lambda: len(self.outcomes()), LIMIT_S, 1)
+        wait_until("rows are committed", lambda: sum(outcome[0] == "committed" for outcome in self.outcomes()[start:]) >= 50, LIMIT_S, 2)
+
+    def check_rows(self) -> None:
+        outcomes = self.outcomes()[self.forgotten:]
+        lost = {number for outcome, number, _ in outcomes if outcome == "committed"} - set(self.sql("SELECT number FROM numbers"))
+        check(outcomes and not lost, f"committed rows are missing: {sorted(lost)[:20]}")
+        check(all(outcome != "standby" for outcome, _, _ in outcomes), "DATABASE_URL led to a standby")
+
+    def longest_pause(self, start: float) -> float:
+        commits = [float(at) for outcome, _, at in self.outcomes() if outcome == "committed"]
+        return max(later - earlier for earlier, later in zip(commits, commits[1:]) if later > start)
+
+    def edit_file(self, pattern: str, replacement: str) -> None:
+        text, count = re.subn(pattern, replacement, self.shell("cat flotilla.yaml"))
+        check(count > 0, f"the service file has no {pattern}")
+        self.site.operator.write("shop/flotilla.yaml", text)
+
+    def first_deployment(self) -> None:
+        self.site.operator.write("shop/flotilla.yaml", SERVICE_FILE)
+        self.site.operator.write("shop/postgres_writer.py", (ROOT / "tests/chaos/clients/postgres_writer.py").read_text())
+        self.shell(f"flotilla add postgres --ha --version {database_images.postgres_home().name}")
+        self.edit_file(r"ghcr.io/zalando/spilo\S+", write_spilo(self.directory))
+        self.edit_file(r"haproxy:\S+", images.write(self.directory, [images.busybox(), images.Layer().copy("/usr/sbin/haproxy")], tag="haproxy",
+                                                    Env=[f"{images.PATH}:/usr/sbin"], User="app").reference)
+        self.shell("flotilla deploy; flotilla exec db-c -- patronictl list")
+        check(len({volume["node"] for volume in self.volumes().values()}) == 3, "two members share a node")
+        self.edit_file("    listen: none\n", f"    listen: none\n    place: {{require: node={self.volumes()['db-c']['node']}}}\n")
+        self.shell("flotilla deploy")
+        self.sql("CREATE TABLE numbers (number int PRIMARY KEY)")
+
+    def switch_to(self, member: str) -> None:
+        self.shell(f"flotilla exec db-c -- patronictl failover --force --candidate {member}")
+        wait_until(f"{member} is the primary", lambda: self.member("Leader") == member, LIMIT_S, 1)
+
+    def switchover(self) -> None:
+        self.switch_to(self.member("Sync Standby"))
+
+    def server_restart(self) -> None:
+        primary, start = self.member("Leader"), len(self.outcomes())
+        self.machine_of(primary).sh("systemctl reload flotilla")
+        self.site.wait_healthy()
+        self.wait_for_commits()
+        check(self.member("Leader") == primary, "the primary has changed")
+        check(all(outcome[0] == "committed" for outcome in self.outcomes()[start:]), "an insert failed")
+
+    def take_primary_away(self, take: Callable[[Machine], object]) -> Machine:
+        if self.member("Leader") == "db-c":
+            self.switchover()
+            self.wait_settled()
+        self.wait_for_commits()
+        primary, start = self.member("Leader"), time.monotonic()
+        machine = self.machine_of(primary)
+        take(machine)
+        self.wait_for_commits()
+        check(self.member("Leader") != primary, "the primary has not changed")
+        self.check_rows()
+        check(self.longest_pause(start) < FAILOVER_LIMIT_S, f"writes paused for {self.longest_pause(start):.1f} s")
+        return machine
+
+    def machine_loss(self) -> None:
+        self.take_primary_away(Machine.power_off).boot()
+        self.site.wait_healthy()
+
+    def partition(self) -> None:
+        cut = self.take_primary_away(lambda machine: run("ip", "link", "set", f"private{machine.number}", "nomaster"))
+        run("ip", "link", "set", f"private{cut.number}", "master", "private")
+        self.site.wait_healthy()
+
+    def replacement(self) -> None:
+        """Loses db-a for good, which is the only member that can create a database."""
+        node = self.volumes()["db-a"]["node"]
+        self.machine_of("db-a").power_off()
+        self.wait_for_commits()
+        self.site.flotilla("members", "remove", node, "--yes")
+        self.site.add_machine()
+        self.site.cluster_up(*self.site.running())
+        wait_until("db-a has a new node", lambda: self.volumes()["db-a"].get("node") == f"n{len(self.site.machines)}", LIMIT_S, 1)
+
+    def verification(self) -> None:
+        self.site.flotilla("backups", "now")
+        output = self.site.flotilla("backups", "verify")
+        check(re.search(r"The server has [1-9]\d* rows", output), output)
+
+    def dropped_table(self) -> None:
+        self.sql("CREATE TABLE orders AS SELECT generate_series(1, 1000) AS id")
+        self.site.flotilla("backups", "now")
+        self.sql("DROP TABLE orders; CREATE TABLE later AS SELECT 7 AS id")
+        self.site.flotilla("backups", "restore", "shop/db-a", "--yes")
+        self.wait_settled()
+        self.wait_for_commits()
+        for member in self.volumes():
+            check(self.shell(f"flotilla exec {member} -- psql -XAtc 'SELECT sum(id) FROM orders'").split() == ["500500"], f"{member} lacks the table")
+        self.site.flotilla("backups", "undo", "shop/db-a", "--yes")
+        self.wait_settled()
+        self.wait_for_commits()
+        check(self.sql("SELECT id FROM later") == ["7"], "the undo has not brought back the newer table")
+        self.forgotten = len(self.outcomes())
+
+    def release(self) -> None:
+        self.edit_file("256MiB", "128MiB")
+        self.shell("flotilla deploy")
+
+    def environment(self) -> None:
+        """The second deployment finds the keys of the first."""
+        for _ in range(2):
+            self.shell("flotilla deploy --env staging")
+            check(self.sql("CREATE TABLE numbers (); SELECT count(*) FROM numbers", "--env staging")[-1] == "0", "staging has production's rows")
+            self.shell("flotilla remove --env staging --volumes --yes")
+
+    def run_step(self, name: str) -> None:
+        start = time.monotonic()
+        try:
+            getattr(self, name)()
+            self.wait_settled()
+            self.wait_for_commits()
+            self.check_rows()
+        except Exception:
+            print(self.shell("flotilla ps; flotilla logs -p shop --since 5m | grep -v 'no action' | tail -n 60 | cut -c -250", None), flush=True)
+            raise
+        print(f"{name}: {time.monotonic() - start:.0f} s; all committed rows exist; longest pause {self.longest_pause(start):.1f} s", flush=True)
+
+
+def main() -> None:
+    if len(sys.argv) < 2 or set(sys.argv[2:]) - set(STEPS) or missing_requirement():
+        sys.exit(__doc__)
+    with tempfile.TemporaryDirectory() as directory, Production() as site:
+        database = Database(site, pathlib.Path(directory))
+        for name in ("first_deployment", *(sys.argv[2:] or STEPS)):
+            database.run_step(name)
+
+
+if __name__ == "__main__":
+    main()
