@@ -301,6 +301,16 @@ static int assign_volumes(struct offsite_command_context *o, json_t *hosts)
     return CLIENT_OK;
 }
 
+/* Each failed attempt adds an incomplete backup, so deleting those is no progress. */
+static size_t count_complete(const json_t *backups)
+{
+    size_t count = 0;
+    JSON_IN_FOREACH (backup, backups) {
+        count += !offsite_has_tag(backup, "incomplete");
+    }
+    return count;
+}
+
 /* Deletes the older half of the backups. Fails if the retention must keep all of them. */
 static int expire_older_half(struct offsite_command_context *o, void *context)
 {
@@ -322,16 +332,16 @@ static int expire_older_half(struct offsite_command_context *o, void *context)
         offsite_restic_child_spec(o, OFFSITE_ARGS("prune", "--quiet"));
     CLIENT_TRY(offsite_run_child(o, &unlock));
     CLIENT_TRY(offsite_run_child(o, &prune));
-    CLIENT_TRY(json_array_size(before) > 1 ? CLIENT_OK : CLIENT_FAILED);
+    CLIENT_TRY(count_complete(before) > 1 ? CLIENT_OK : CLIENT_FAILED);
     const char *newest = client_text(json_array_get(before, 0), "short_id");
     struct offsite_options *options = offsite_alloc(o, sizeof(*options));
     CLIENT_TRY(offsite_read_backup_index(o, newest, &index));
     *options = *o->options;
     o->options = options;
-    for (options->keep = json_array_size(before) / 2; options->keep > 0; options->keep /= 2) {
+    for (options->keep = count_complete(before) / 2; options->keep > 0; options->keep /= 2) {
         CLIENT_TRY(offsite_delete_old_backups(o, index, newest));
         CLIENT_TRY(offsite_list_snapshots_by_tag(o, OFFSITE_TAG, &after));
-        if (json_array_size(after) < json_array_size(before)) {
+        if (count_complete(after) < count_complete(before)) {
             return CLIENT_OK;
         }
     }
