@@ -5,5 +5,6 @@ modules = [
   'cli/archive_backup',
   'cli/state_backup',
   'cli/offsite',
+  'cli/volume_restore',
   'cli/backups_cli',
 ]

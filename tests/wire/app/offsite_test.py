@@ -177,10 +177,11 @@ def a_service_with_a_long_name_resumes_its_restore_and_never_starts_on_mixed_vol
         restore_in_background()
         finish_restore("Services started: 1")
 
+        before = [volume["directory"] for volume in site.api("/v1/fleet/volumes")["volumes"]]
         restore_in_background()
         deploy(site, name="reader", listen="none", volumes=["files"], run="exec sleep 9999")  # cancels the restore of this volume
-        expect(finish_restore("Next: fix the cause"), "volume rows: restored", "stay stopped", f"flotilla start {name}")
-        expect(site.flotilla("ps"), "stopped")
+        expect(finish_restore("Next: fix the cause"), "the volume was used or changed during the copy")
+        check([volume["directory"] for volume in site.api("/v1/fleet/volumes")["volumes"]] == before, "one of the volumes was switched")
 
 
 def a_nightly_backup_that_no_longer_succeeds_is_a_problem_while_its_timer_is_enabled():

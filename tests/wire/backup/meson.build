@@ -1,5 +1,6 @@
 # Wire tests of backup. tests/wire/meson.build describes the table.
 rows = {
+  'wire_volume_restore': {'timeout': 600},
   'wire_scratch': {'timeout': 300},
   'wire_add': {},
   'wire_connect': {},

@@ -2,6 +2,7 @@
 #include "offsite_cli/offsite_cli.h"
 
 #include "local_node/local_node.h"
+#include "volume_restore/volume_restore.h"
 
 #include <stdlib.h>
 
@@ -24,7 +25,7 @@ REPOSITORY_ACTION(run_schedule, offsite_set_schedule)
 REPOSITORY_ACTION(run_list, offsite_list_backups)
 REPOSITORY_ACTION(run_verify, offsite_verify_backup)
 REPOSITORY_ACTION(run_restore, offsite_restore)
-REPOSITORY_ACTION(run_restore_volumes, offsite_restore_volumes)
+REPOSITORY_ACTION(run_restore_volumes, volume_restore_released_command)
 
 /* clang-format off */
 #define AT(field) offsetof(struct offsite_options, field)
@@ -107,7 +108,7 @@ static const struct cli_command COMMANDS[] = {
      "Prints the age of the data, stops the services, and starts them again afterwards. After a\n"
      "failure, the volumes keep their contents. Name all volumes of a service together. Asks for\n"
      "confirmation on a terminal. If a volume's node is unreachable, the command removes that node from\n"
-     "the cluster, which requires that confirmation or --yes.\n",
+     "the cluster, which requires that confirmation or --yes. Turn that node's machine off first.\n",
      "  flotilla offsite restore-volume backup.key pgdata --node n2\n",
      FLAGS_OF(FLAGS_RESTORE_VOLUME), CLI_PRIVILEGED_ACTION(run_restore_volumes, 2, FLAGS_ANY_COUNT)},
 };

@@ -1,6 +1,11 @@
 /* Defines the `flotilla backups` commands. */
 #include "backups_cli/backups_cli.h"
 
+#include "cli_common/cli_project.h"
+#include "volume_restore/volume_restore.h"
+
+#include <unistd.h>
+
 #define VERB(name, body)                                                                           \
     static int name(const struct cli_work *work)                                                   \
     {                                                                                              \
@@ -14,7 +19,16 @@ VERB(run_schedule, offsite_set_schedule)
 
 VERB(run_verify, offsite_verify_backup)
 
-VERB(run_restore, offsite_restore_volumes)
+VERB(run_restore, volume_restore_verb)
+
+static int run_get(const struct cli_work *work)
+{
+    const char *output = ((const struct offsite_options *)work->own)->output;
+    return (output == NULL || strcmp(output, "-") == 0) && isatty(STDOUT_FILENO) == 1
+               ? cli_usage(work->call,
+                           "the data needs a pipe or a file as standard output, or --output")
+               : backups_run_verb(work, volume_restore_get);
+}
 
 /* clang-format off */
 #define AT(field) offsetof(struct offsite_options, field)
@@ -43,9 +57,19 @@ static const struct flag FLAGS_SCHEDULE[] = {
 
 static const struct flag FLAGS_VERIFY[] = {FLAG_BACKUP, FLAGS_VERB};
 
+#define FLAG_PROJECT CLI_FLAG_PROJECT(offsite_options, "Project that the services and volumes belong to")
 static const struct flag FLAGS_RESTORE[] = {
-    {"node", FLAG_TEXT, "NODE", "Restore on this node (default: the volume's node)", AT(node)},
-    FLAG_BACKUP, FLAG_WAIT, CLI_FLAG_YES, FLAGS_VERB};
+    {"node", FLAG_TEXT, "NODE", "Restore on this node (default: the volume's node, or another one if that is lost)", AT(node)},
+    {"old-machine-is-off", FLAG_SWITCH, NULL, "Confirm that the machine of the volume's lost node is turned off", AT(old_machine_is_off)},
+    {"to", FLAG_TEXT, "SERVICE", "Replace the data of this other service, and leave the original alone", AT(to)},
+    {"as", FLAG_TEXT, "NAME", "Create a volume, stream or secret with this name, and leave the original alone", AT(as)},
+    {"stream", FLAG_TEXT, "NAME", "Restore this stream instead of volumes", AT(stream)},
+    {"secret", FLAG_TEXT, "PATH", "Restore this secret instead of volumes", AT(secret)},
+    FLAG_PROJECT, FLAG_BACKUP, FLAG_WAIT, CLI_FLAG_YES, FLAGS_VERB};
+static const struct flag FLAGS_UNDO[] = {FLAG_PROJECT, FLAG_WAIT, CLI_FLAG_YES, FLAG_CONNECTION};
+static const struct flag FLAGS_GET[] = {
+    {"dump", FLAG_SWITCH, NULL, "Write the database's dump instead of files", AT(dump)},
+    FLAG_OUTPUT, FLAG_PROJECT, FLAG_BACKUP, FLAGS_VERB};
 
 static const struct cli_command COMMANDS[] = {
     {"backups status", "", "Show the schedule, and the last good backup of each volume", "",
@@ -72,9 +96,25 @@ static const struct cli_command COMMANDS[] = {
      "  flotilla backups verify\n",
      FLAGS_OF(FLAGS_VERIFY), VERB_ACTION(run_verify, 0, 0)},
 
-    {"backups restore", "VOLUME...", "Restore volumes from their newest backup", "",
-     "  flotilla backups restore pgdata\n",
-     FLAGS_OF(FLAGS_RESTORE), VERB_ACTION(run_restore, 1, FLAGS_ANY_COUNT)},
+    {"backups restore", "[SERVICE|VOLUME...]", "Restore services, volumes, a stream or a secret from a backup",
+     "A service stands for all its volumes. The command stops the services, replaces their data, and ends\n"
+     "when they are ready again. If their node is lost, it removes that node and chooses another one.\n"
+     "After an interruption, run it again. Asks for confirmation on a terminal.\n",
+     "  flotilla backups restore db\n"
+     "  flotilla backups restore shop/db --to shop-staging/db\n"
+     "  flotilla backups restore --stream ORDERS --as ORDERS_OLD\n",
+     FLAGS_OF(FLAGS_RESTORE), VERB_ACTION(run_restore, 0, FLAGS_ANY_COUNT)},
+    {"backups undo", "SERVICE|VOLUME", "Bring back the data that a restore or volume rm has replaced",
+     "Includes all volumes that were restored together. The replaced data is kept in turn, so a second undo\n"
+     "reverses the first. For older data, name its directory from flotilla volume ls. The command needs\n"
+     "only the permission to deploy. Asks for confirmation on a terminal.\n",
+     "  flotilla backups undo pgdata\n",
+     FLAGS_OF(FLAGS_UNDO), CLI_PRIVILEGED_ACTION(volume_restore_undo, 1, 1)},
+    {"backups get", "SERVICE|VOLUME [PATH]", "Write a file, a directory or a dump from a backup to standard output",
+     "A file is written as it is. A directory, or without PATH the whole volume, is written as a tar archive.\n",
+     "  flotilla backups get uploads avatars/7.png --output 7.png\n"
+     "  flotilla backups get db --dump | less\n",
+     FLAGS_OF(FLAGS_GET), VERB_ACTION(run_get, 1, 2)},
 };
 
 static const struct cli_topic TOPIC = {"backups", "Backups of volumes and databases",

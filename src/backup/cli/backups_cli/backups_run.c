@@ -1,6 +1,7 @@
 /* Decides where a verb of `flotilla backups` runs, and is the caller's end of a verb on a node. */
 #include "backups_cli/backups_cli.h"
 
+#include "cli_common/cli_project.h"
 #include "file/file.h"
 #include "fleet_cli/fleet_cli.h"
 #include "json_in/json_in.h"
@@ -38,7 +39,7 @@ static bool may_prompt(const struct cli_work *work)
 }
 
 /* Writes the argument of BACKUP_COMMAND_TUNNEL. The command line has already been validated. */
-static void write_request(const struct cli_work *work, struct writer *w)
+static void write_request(const struct cli_work *work, const char *project, struct writer *w)
 {
     const struct cli_call *call = work->call;
     CLI_WRITE(w, "%s%c%s%c", call->command->name + strlen("backups "), 0,
@@ -53,6 +54,9 @@ static void write_request(const struct cli_work *work, struct writer *w)
         if (!backups_is_local_flag(flag)) {
             CLI_WRITE(w, "--%s=%s%c", flag->name, value, 0);
         }
+    }
+    if (project != NULL) {
+        CLI_WRITE(w, "--project=%s%c", project, 0);
     }
     CLI_WRITE(w, "--%c", 0);
     for (size_t i = 0; i < work->words.count; i++) {
@@ -149,10 +153,16 @@ static int run_on_a_node(const struct cli_work *work)
     json_t *table = NULL;
     struct buf request;
     int code = BACKUPS_NO_RESTIC_EXIT;
+    const struct offsite_options *options = work->own;
+    const char *project = NULL;
+    if (options->env != NULL &&
+        options->project == NULL) { /* the service file is on this machine */
+        CLIENT_TRY(cli_select_environment(work, CLI_PRODUCTION, &project));
+    }
     CLIENT_TRY(client_json(&work->client, BYTES_LITERAL(OFFSITE_MEMBERS), &table));
     buf_init(&request, SIZE_MAX);
     struct writer w = writer_of(&request);
-    write_request(work, &w);
+    write_request(work, project, &w);
     for (int pass = 0; pass < 2; pass++) {
         JSON_IN_FOREACH (member, json_object_get(table, "members")) {
             if (code == BACKUPS_NO_RESTIC_EXIT && cli_fleet_field_is(member, "state", "alive") &&

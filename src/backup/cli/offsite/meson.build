@@ -4,6 +4,7 @@ cli_sources += files(
   'offsite_backup.c',
   'offsite_dump.c',
   'offsite_copies.c',
+  'offsite_loader.c',
   'offsite_process.c',
   'offsite_repository.c',
   'offsite_restic.c',

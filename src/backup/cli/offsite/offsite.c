@@ -13,6 +13,9 @@
 
 #define SCHEDULE_TARGET OFFSITE_SECRETS SECRET_STORE_BACKUP_PATH
 
+/* Stands for the path of the repository file in a command that needs none. */
+static const char NO_REPOSITORY[] = "";
+
 static int prepare_and_run(struct offsite_command_context *o, const char *path,
                            int (*body)(struct offsite_command_context *o))
 {
@@ -24,6 +27,9 @@ static int prepare_and_run(struct offsite_command_context *o, const char *path,
                          : setenv("FLOTILLA_ADDR", o->client->addr_text, 1)) == 0 &&
                     (context == NULL || setenv("FLOTILLA_CONTEXT", context, 1) == 0) &&
                     setenv("FLOTILLA_TOKEN", offsite_sprintf(o, "%s", client_token()), 1) == 0);
+    if (path == NO_REPOSITORY) {
+        return body(o);
+    }
     CLIENT_TRY(offsite_make_temp_dir(o));
     if (body != offsite_init_repository) {
         CLIENT_TRY(offsite_load_repository_file(o, path));
@@ -68,6 +74,12 @@ int offsite_run_with_key_file(const struct cli_work *work, const char *path,
                               int (*body)(struct offsite_command_context *o))
 {
     return run_in_new_context(work, path, 0, body);
+}
+
+int offsite_run_without_repository(const struct cli_work *work,
+                                   int (*body)(struct offsite_command_context *o))
+{
+    return run_in_new_context(work, NO_REPOSITORY, 0, body);
 }
 
 /* ---- the schedule ---------------------------------------------------------------------------- */

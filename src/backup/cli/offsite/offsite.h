@@ -49,6 +49,10 @@
 #define OFFSITE_VOLUME_TAG "volume:"
 /* The prefix of the temporary service that loads a dump. */
 #define OFFSITE_LOADER "restoring-"
+/* Iterates over a JSON object; `at` is for json_object_iter_key and json_object_iter_value. */
+#define OFFSITE_FOREACH_KEY(at, object)                                                            \
+    for (void *(at) = json_object_iter(object); (at) != NULL;                                      \
+         (at) = json_object_iter_next(object, at))
 /* A NULL-terminated list of arguments. */
 #define OFFSITE_ARGS(...) ((const char *const[]){__VA_ARGS__, NULL})
 
@@ -73,6 +77,12 @@ struct offsite_options {
     const char *backup;
     const char *cluster;
     const char *node;
+    const char *project;
+    const char *env;
+    const char *to;
+    const char *as;
+    const char *stream;
+    const char *secret;
     const char *config;
     const char *peer_listen;
     const char *cluster_secret;
@@ -82,6 +92,8 @@ struct offsite_options {
     uint64_t idle_timeout_s; /* 0 for none */
     bool logs;
     bool state_only;
+    bool dump;
+    bool old_machine_is_off;
 };
 
 /* The state of one command. */
@@ -319,6 +331,9 @@ int offsite_delete_old_backups(struct offsite_command_context *o, const json_t *
 int offsite_current_release(struct offsite_command_context *o, const char *service,
                             json_t **ret_release);
 bool offsite_is_first_volume_of_service(const json_t *file, const char *volume);
+/* Returns the volume's name in an entry of a service file's `volumes`. */
+const char *offsite_volume_of_entry(struct offsite_command_context *o, const json_t *entry);
+bool offsite_is_dump(const json_t *part);
 bool offsite_is_empty_archive(const json_t *part);
 /* Returns the named volume into which the part of the volume `name` is restored. */
 const char *offsite_restored_name(struct offsite_command_context *o, const char *name,
@@ -337,7 +352,20 @@ int offsite_replace_volumes(struct offsite_command_context *o, json_t *parts, co
 int offsite_poll_api_until(struct offsite_command_context *o, const char *what, const char *target,
                            bool (*is_done)(const json_t *response, const void *context),
                            const void *context);
-int offsite_restore_volumes(struct offsite_command_context *o);
+
+/* The steps of offsite_replace_volumes. `targets` has an object for each volume, with "node", and
+ * optionally with "part", the "service" that loads its dump, and the "project" of a new volume. */
+
+/* Fails unless each dump has a service that can load it. Changes nothing. */
+int offsite_check_loaders(struct offsite_command_context *o, json_t *targets);
+/* Removes the volumes' loaders, and waits until their stopped services have ended. */
+int offsite_quiesce_volumes(struct offsite_command_context *o, json_t *targets);
+/* Does that, fills a new directory for each volume, and adds "node_id" and "directory". */
+int offsite_stage_volumes(struct offsite_command_context *o, json_t *targets);
+/* Switches the volumes to those directories if `code`, the result of staging, is CLIENT_OK. After
+ * any failure, discards the new directories. */
+int offsite_switch_volumes(struct offsite_command_context *o, json_t *targets, int code,
+                           bool *ret_may_be_mixed);
 
 /* ---- the other commands ---------------------------------------------------------------------- */
 
@@ -348,6 +376,9 @@ int offsite_run_with_repository(const struct cli_work *work,
 /* Runs `body` with the repository file `path`, or with the scheduler's variable if that is NULL. */
 int offsite_run_with_key_file(const struct cli_work *work, const char *path,
                               int (*body)(struct offsite_command_context *o));
+/* Runs `body` without a repository and without a private directory. */
+int offsite_run_without_repository(const struct cli_work *work,
+                                   int (*body)(struct offsite_command_context *o));
 int offsite_set_schedule(struct offsite_command_context *o);
 int offsite_list_backups(struct offsite_command_context *o);
 int offsite_verify_backup(struct offsite_command_context *o);

@@ -1,12 +1,9 @@
-/* Restores volumes from an off-site backup, and implements `flotilla offsite restore-volume`.
+/* Replaces volumes with their parts of a backup.
  *
- * A restore fills a new directory for each volume (fleet_volume.h), and switches to those only when
- * all are complete. After an earlier failure or kill, the volumes therefore have their old
- * contents. The volumes are switched one by one, so the services stay stopped if that step fails.
- *
- * A dump is loaded by a temporary copy of its service, the *loader*, which runs on the new
- * directories. The loader has another name and no routes, so no client ever reaches a database that
- * is empty or half loaded. */
+ * A restore fills a new directory for each volume (fleet_volume.h), loads the dumps there
+ * (offsite_loader.h), and then switches all volumes with one command. After a failure or a kill,
+ * the volumes therefore have either all their old or all their new contents. Below feature level 5,
+ * the volumes are switched one by one. */
 #include "offsite/offsite.h"
 
 #include "cluster_cli/cluster_cli.h"
@@ -14,14 +11,10 @@
 #include "json_in/json_in.h"
 #include "loop/loop.h"
 #include "manifest/manifest.h"
+#include "offsite/offsite_loader.h"
 #include "process/process.h"
 #include "tunnel_client/tunnel_client.h"
 #include "volume/volume.h"
-
-#include <errno.h>
-#include <fcntl.h>
-#include <stdlib.h>
-#include <unistd.h>
 
 #define WAIT_REPORT_EVERY CLK_S(15)
 
@@ -53,6 +46,17 @@ bool offsite_is_first_volume_of_service(const json_t *file, const char *volume)
 {
     const char *first = json_string_value(json_array_get(json_object_get(file, "volumes"), 0));
     return first != NULL && bytes_eq_str(bytes_of(first, strcspn(first, ":/")), volume);
+}
+
+const char *offsite_volume_of_entry(struct offsite_command_context *o, const json_t *entry)
+{
+    const char *text = json_is_string(entry) ? json_string_value(entry) : "";
+    return offsite_sprintf(o, "%.*s", (int)strcspn(text, ":/"), text);
+}
+
+bool offsite_is_dump(const json_t *part)
+{
+    return cli_fleet_field_is_truthy(part, "service");
 }
 
 bool offsite_is_empty_archive(const json_t *part)
@@ -132,129 +136,7 @@ int offsite_remove_member(struct offsite_command_context *o, uint64_t id)
                                   OFFSITE_MEMBERS, has_member_left, &id);
 }
 
-/* ---- loading a dump -------------------------------------------------------------------------- */
-
-static bool is_service_absent(const json_t *list, const void *name)
-{
-    const json_t *services = json_object_get(list, "services");
-    JSON_IN_FOREACH (service, services) {
-        if (cli_fleet_field_is(service, "name", name)) {
-            return false;
-        }
-    }
-    return true;
-}
-
-static const char *loader_name(struct offsite_command_context *o, const char *service)
-{
-    size_t len = strnlen(service, MANIFEST_NAME_MAX - strlen(OFFSITE_LOADER));
-    while (len > 0 && service[len - 1] == '-') { /* a name must not end with a hyphen */
-        len--;
-    }
-    return offsite_sprintf(o, OFFSITE_LOADER "%.*s", (int)len, service);
-}
-
-static int remove_dump_loader_service(struct offsite_command_context *o, const char *loader)
-{
-    json_t *list = NULL;
-    CLIENT_TRY(offsite_api_get_json(o, CLI_FLEET_SERVICES, &list));
-    if (is_service_absent(list, loader)) {
-        return CLIENT_OK;
-    }
-    CLIENT_TRY(client_do(o->client, HTTP1_METHOD_DELETE, bytes_of_str(service_api_path(o, loader)),
-                         bytes_of(NULL, 0)));
-    return offsite_poll_api_until(o, offsite_sprintf(o, "%s to stop", loader), CLI_FLEET_SERVICES,
-                                  is_service_absent, loader);
-}
-
-static bool is_ready_or_failed(const json_t *service, const void *unused)
-{
-    (void)unused;
-    return client_number(service, "ready") > 0 || cli_fleet_field_is(service, "state", "failed");
-}
-
-static int deploy_dump_loader_service(struct offsite_command_context *o, const char *loader,
-                                      const json_t *release, json_t *parts)
-{
-    static const char *const OMITTED[] = {"route",   "auth",  "gateway",   "aliases",
-                                          "publish", "tags",  "test",      "release",
-                                          "scale",   "place", "short_name"};
-    json_t *file =
-        offsite_keep_json_until_exit(o, json_deep_copy(json_object_get(release, "file")));
-    const char *artifact = client_text(release, "artifact");
-    json_t *state = NULL;
-    for (size_t i = 0; i < COUNT_OF(OMITTED); i++) {
-        (void)json_object_del(file, OMITTED[i]);
-    }
-    (void)json_object_set_new(file, "name", json_string(loader));
-    json_t *staged = json_array();
-    for (void *at = json_object_iter(parts); at != NULL; at = json_object_iter_next(parts, at)) {
-        (void)json_array_append_new(staged, json_string(json_object_iter_key(at)));
-    }
-    (void)json_object_set_new(file, "backup", json_pack("{s:o}", "staged", staged));
-    const char *target = offsite_sprintf(o, "/v1/fleet/deploy?force%s%s",
-                                         artifact[0] != '\0' ? "&artifact=" : "", artifact);
-    CLIENT_TRY(
-        client_do(o->client, HTTP1_METHOD_POST, bytes_of_str(target), offsite_json_text(o, file)));
-    CLIENT_TRY(offsite_poll_api_until(o, offsite_sprintf(o, "%s to become ready", loader),
-                                      service_api_path(o, loader), is_ready_or_failed, NULL));
-    CLIENT_TRY(offsite_api_get_json(o, service_api_path(o, loader), &state));
-    return client_number(state, "ready") > 0
-               ? CLIENT_OK
-               : client_fail(o->client, CLIENT_FAILED,
-                             "the service does not start on an empty volume: see flotilla logs %s",
-                             loader);
-}
-
-/* `fd` is an empty temporary file. */
-static int run_dump_loader(struct offsite_command_context *o, const char *volume, json_t *parts,
-                           int fd)
-{
-    const json_t *part = json_object_get(parts, volume);
-    const char *service = client_text(part, "service");
-    const char *loader = loader_name(o, service);
-    const char *label = offsite_sprintf(o, "volume %s", volume);
-    json_t *release = NULL;
-    CLIENT_TRY(offsite_current_release(o, service, &release));
-    const json_t *file = json_object_get(release, "file");
-    /* Otherwise the dump would be loaded into a volume that is not being restored. */
-    if (!offsite_is_first_volume_of_service(file, volume)) {
-        return client_fail(o->client, CLIENT_FAILED,
-                           "%s: %s must list it first in \"volumes\" to load its dump", label,
-                           service);
-    }
-    const char *command = client_text(json_object_get(file, "backup"), "restore");
-    command = command[0] != '\0' ? command : client_text(part, "restore");
-    CLIENT_TRY(offsite_fetch_part(o, label, part, fd));
-    offsite_print("%s: loading the dump in the temporary service %s", label, loader);
-    CLIENT_TRY(deploy_dump_loader_service(o, loader, release, parts));
-    struct offsite_child_process_spec child = offsite_service_command_spec(o, loader, command);
-    child.input = fd;
-    child.activity = offsite_sprintf(o, "loading the dump of %s", label);
-    return lseek(fd, 0, SEEK_SET) == 0 && offsite_run_child(o, &child) == CLIENT_OK
-               ? CLIENT_OK
-               : client_fail(o->client, CLIENT_FAILED, "backup.restore of %s has failed", service);
-}
-
-static int load_dump(struct offsite_command_context *o, const char *volume, json_t *parts)
-{
-    const int fd = open(o->dir, O_TMPFILE | O_RDWR | O_CLOEXEC, 0600);
-    if (fd < 0) {
-        return cli_backup_unwritten(o->client, o->dir, strerrordesc_np(errno));
-    }
-    const int code = run_dump_loader(o, volume, parts, fd);
-    (void)close(fd);
-    const int removed = remove_dump_loader_service(
-        o, loader_name(o, client_text(json_object_get(parts, volume), "service")));
-    return code != CLIENT_OK ? code : removed;
-}
-
-/* ---- replacing volumes ----------------------------------------------------------------------- */
-
-static bool is_dump(const json_t *part)
-{
-    return cli_fleet_field_is_truthy(part, "service");
-}
+/* ---- staging --------------------------------------------------------------------------------- */
 
 static bool have_services_stopped(const json_t *volumes, const void *name)
 {
@@ -269,329 +151,214 @@ static bool have_services_stopped(const json_t *volumes, const void *name)
     return true;
 }
 
-/* `queries` has the parameters that identify each volume's new directory. */
-static int post_volume_action(struct offsite_command_context *o, const json_t *queries,
-                              const char *volume, const char *action)
+int offsite_quiesce_volumes(struct offsite_command_context *o, json_t *targets)
 {
-    const char *target =
-        offsite_sprintf(o, CLI_VOLUMES "/%s/%s?%s", volume, action, client_text(queries, volume));
-    return client_do(o->client, HTTP1_METHOD_POST, bytes_of_str(target), bytes_of(NULL, 0));
+    json_t *volumes = NULL;
+    CLIENT_TRY(offsite_api_get_json(o, CLI_VOLUMES, &volumes));
+    OFFSITE_FOREACH_KEY (at, targets) {
+        const char *volume = json_object_iter_key(at);
+        JSON_IN_FOREACH (service, json_object_get(cli_volume_find(volumes, volume), "services")) {
+            /* An interrupted restore leaves its loader. */
+            CLIENT_TRY(offsite_remove_loader(
+                o, offsite_loader_name(o, OFFSITE_LOADER, client_text(service, "name"))));
+        }
+        CLIENT_TRY(offsite_poll_api_until(
+            o, offsite_sprintf(o, "the services of volume %s to stop", volume), CLI_VOLUMES,
+            have_services_stopped, volume));
+    }
+    return CLIENT_OK;
 }
 
-/* Unpacks the files of `part` into a new directory, which may stay empty for a dump. */
-static int unpack_part_into_volume_directory(struct offsite_command_context *o, const char *label,
-                                             const json_t *part, uint32_t node,
-                                             const char *directory)
+static int post_volume_action(struct offsite_command_context *o, const char *volume,
+                              const json_t *target, const char *action, struct bytes body)
+{
+    const char *path =
+        offsite_sprintf(o, CLI_VOLUMES "/%s/%s?node=%u&directory=%s%s%s", volume, action,
+                        cli_fleet_uint_field(target, "node_id"), client_text(target, "directory"),
+                        cli_fleet_field_is_truthy(target, "project") ? "&project=" : "",
+                        client_text(target, "project"));
+    return client_do(o->client, HTTP1_METHOD_POST, bytes_of_str(path), body);
+}
+
+/* Unpacks the target's files into its new directory, which may stay empty. */
+static int unpack_into_directory(struct offsite_command_context *o, const char *label,
+                                 const json_t *target)
 {
     struct tunnel_client *tunnel = NULL;
-    CLIENT_TRY(tunnel_client_open(o->client, node, "volume",
-                                  bytes_of_str(offsite_sprintf(o, "restore %s", directory)),
-                                  &tunnel));
+    CLIENT_TRY(tunnel_client_open(
+        o->client, cli_fleet_uint_field(target, "node_id"), "volume",
+        bytes_of_str(offsite_sprintf(o, "restore %s", client_text(target, "directory"))), &tunnel));
     const struct offsite_child_process_spec empty = {
         .argv = OFFSITE_ARGS("tar", "--create", "--no-recursion", "--owner=0", "--group=0",
                              "--file=-", "."),
         .cwd = o->dir,
         .output = tunnel_client_fd(tunnel)};
-    const json_t *files = offsite_files_before_load(part);
+    const json_t *files = offsite_files_before_load(json_object_get(target, "part"));
     const int code = files == NULL ? offsite_run_child(o, &empty)
                                    : offsite_fetch_part(o, label, files, empty.output);
     const int unpacked = tunnel_client_finish(tunnel);
     return code != CLIENT_OK ? code : unpacked;
 }
 
-static int stage_volume(struct offsite_command_context *o, const char *volume, const json_t *part,
-                        const char *node, json_t *queries)
+/* A second call for the same volume discards the directory of the first. */
+static int stage_volume(struct offsite_command_context *o, const char *volume, json_t *target)
 {
     const char *label = offsite_sprintf(o, "volume %s", volume);
+    const json_t *part = json_object_get(target, "part");
     char directory[VOLUME_DIRECTORY_MAX];
     struct cli_work work = *o->work;
-    uint64_t node_id = 0;
+    uint64_t node = 0;
     uint64_t id = 0;
     work.client = *o->client;
-    offsite_print("%s: restoring %s of %s on %s", label,
-                  offsite_format_size(o, client_number(part, "bytes")),
-                  offsite_format_age(o, client_text(part, "time")), node);
-    CLIENT_TRY(cli_member_id(&work, node, &node_id));
-    CLIENT_TRY(offsite_poll_api_until(o, offsite_sprintf(o, "the services of %s to stop", label),
-                                      CLI_VOLUMES, have_services_stopped, volume));
+    if (part != NULL) {
+        offsite_print("%s: restoring %s of %s on %s", label,
+                      offsite_format_size(o, client_number(part, "bytes")),
+                      offsite_format_age(o, client_text(part, "time")),
+                      client_text(target, "node"));
+    }
+    CLIENT_TRY(cli_member_id(&work, client_text(target, "node"), &node));
     process_random(&id, sizeof(id));
     (void)volume_directory_name(bytes_of_str(volume), id | 1, directory);
-    (void)json_object_set_new(
-        queries, volume,
-        json_string(offsite_sprintf(o, "node=%u&directory=%s", (unsigned)node_id, directory)));
-    CLIENT_TRY(post_volume_action(o, queries, volume, "begin"));
-    return unpack_part_into_volume_directory(o, label, part, (uint32_t)node_id, directory);
+    (void)json_object_update_new(
+        target, json_pack("{s:I,s:s}", "node_id", (json_int_t)node, "directory", directory));
+    CLIENT_TRY(post_volume_action(o, volume, target, "begin", bytes_of(NULL, 0)));
+    return unpack_into_directory(o, label, target);
 }
 
-/* `query` is the volume's entry in `queries`. */
-static int add_remaining_files(struct offsite_command_context *o, const char *volume,
-                               const json_t *part, const char *query)
+static int prepare_staged_loader(struct offsite_command_context *o, json_t *targets,
+                                 const char *volume, struct offsite_loader *ret_loader)
 {
-    const uint32_t node = (uint32_t)strtoul(strchr(query, '=') + 1, NULL, 10);
-    return offsite_add_files_after_load(o, offsite_sprintf(o, "volume %s", volume), part, node,
-                                        strrchr(query, '=') + 1);
+    const char *service = client_text(json_object_get(targets, volume), "service");
+    CLIENT_TRY(offsite_prepare_loader(o, OFFSITE_LOADER, service, ret_loader));
+    const json_t *part = json_object_get(json_object_get(targets, volume), "part");
+    /* Otherwise the dump would be loaded into a volume that is not being restored. */
+    if (!offsite_is_first_volume_of_service(ret_loader->file, volume)) {
+        return client_fail(o->client, CLIENT_FAILED,
+                           "volume %s: %s must list it first in \"volumes\" to load its dump",
+                           volume, service);
+    }
+    /* The command in the backup was written for the original service, and might reach that one. */
+    if (!cli_fleet_field_is(part, "service", service) &&
+        !cli_fleet_field_is_truthy(
+            json_object_get(json_object_get(ret_loader->release, "file"), "backup"), "restore")) {
+        return client_fail(o->client, CLIENT_FAILED,
+                           "%s needs the key backup.restore to load a dump", service);
+    }
+    json_t *staged = json_array();
+    JSON_IN_FOREACH (entry, json_object_get(ret_loader->file, "volumes")) {
+        const char *name = offsite_volume_of_entry(o, entry);
+        if (json_object_get(targets, name) != NULL) {
+            (void)json_array_append_new(staged, json_string(name));
+        }
+    }
+    (void)json_object_set_new(ret_loader->file, "backup", json_pack("{s:o}", "staged", staged));
+    return CLIENT_OK;
 }
 
-/* Loads the dumps last, because a loader needs all volumes of its service. */
-static int stage_volumes(struct offsite_command_context *o, json_t *parts, const json_t *nodes,
-                         json_t *queries)
+int offsite_check_loaders(struct offsite_command_context *o, json_t *targets)
 {
-    const char *volume = NULL;
-    const json_t *part = NULL;
-    json_object_foreach(parts, volume, part)
-    { /* an interrupted restore leaves its loader */
-        CLIENT_TRY(is_dump(part)
-                       ? remove_dump_loader_service(o, loader_name(o, client_text(part, "service")))
+    OFFSITE_FOREACH_KEY (at, targets) {
+        struct offsite_loader loader;
+        CLIENT_TRY(offsite_is_dump(json_object_get(json_object_iter_value(at), "part"))
+                       ? prepare_staged_loader(o, targets, json_object_iter_key(at), &loader)
                        : CLIENT_OK);
-    }
-    json_object_foreach(parts, volume, part)
-    {
-        CLIENT_TRY(stage_volume(o, volume, part, client_text(nodes, volume), queries));
-    }
-    json_object_foreach(parts, volume, part)
-    {
-        CLIENT_TRY(is_dump(part) ? load_dump(o, volume, parts) : CLIENT_OK);
-        CLIENT_TRY(add_remaining_files(o, volume, part, client_text(queries, volume)));
     }
     return CLIENT_OK;
 }
 
-/* Commits the volumes if `code`, the result of staging, is CLIENT_OK. After a failure, aborts the
- * remaining volumes. */
-static int commit_or_abort_volumes(struct offsite_command_context *o, json_t *queries, int code)
+static int load_dump(struct offsite_command_context *o, json_t *targets, const char *volume)
 {
-    for (void *at = json_object_iter(queries); at != NULL;
-         at = json_object_iter_next(queries, at)) {
+    json_t *target = json_object_get(targets, volume);
+    const json_t *part = json_object_get(target, "part");
+    const char *label = offsite_sprintf(o, "volume %s", volume);
+    struct offsite_loader loader;
+    CLIENT_TRY(prepare_staged_loader(o, targets, volume, &loader));
+    offsite_print("%s: loading the dump in the temporary service %s", label, loader.name);
+    int code = offsite_start_loader(o, &loader);
+    const bool has_started = code == CLIENT_OK;
+    code = has_started ? offsite_load_dump(o, &loader, label, part) : code;
+    if (has_started && code != CLIENT_OK && offsite_hide_init_scripts(o, &loader)) {
+        CLIENT_TRY(offsite_remove_loader(o, loader.name));
+        CLIENT_TRY(stage_volume(o, volume, target));
+        code = offsite_start_loader(o, &loader);
+        code = code == CLIENT_OK ? offsite_load_dump(o, &loader, label, part) : code;
+    }
+    const int removed = offsite_remove_loader(o, loader.name);
+    CLIENT_TRY(code != CLIENT_OK ? code : removed);
+    return offsite_add_files_after_load(o, label, part, cli_fleet_uint_field(target, "node_id"),
+                                        client_text(target, "directory"));
+}
+
+/* Loads the dumps last, because a loader needs all volumes of its service. */
+int offsite_stage_volumes(struct offsite_command_context *o, json_t *targets)
+{
+    CLIENT_TRY(offsite_quiesce_volumes(o, targets));
+    OFFSITE_FOREACH_KEY (at, targets) {
+        CLIENT_TRY(stage_volume(o, json_object_iter_key(at), json_object_iter_value(at)));
+    }
+    OFFSITE_FOREACH_KEY (at, targets) {
+        CLIENT_TRY(offsite_is_dump(json_object_get(json_object_iter_value(at), "part"))
+                       ? load_dump(o, targets, json_object_iter_key(at))
+                       : CLIENT_OK);
+    }
+    return CLIENT_OK;
+}
+
+/* ---- switching ------------------------------------------------------------------------------- */
+
+static int switch_all_volumes(struct offsite_command_context *o, json_t *targets)
+{
+    void *first = json_object_iter(targets);
+    json_t *others = offsite_keep_json_until_exit(o, json_array());
+    for (void *at = first; (at = json_object_iter_next(targets, at)) != NULL;) {
+        const json_t *target = json_object_iter_value(at);
+        (void)json_array_append_new(others,
+                                    json_pack("{s:s,s:O,s:O}", "name", json_object_iter_key(at),
+                                              "node", json_object_get(target, "node_id"),
+                                              "directory", json_object_get(target, "directory")));
+    }
+    return post_volume_action(o, json_object_iter_key(first), json_object_iter_value(first),
+                              "switch", offsite_json_text(o, others));
+}
+
+int offsite_switch_volumes(struct offsite_command_context *o, json_t *targets, int code,
+                           bool *ret_may_be_mixed)
+{
+    json_t *volumes = NULL;
+    code = code == CLIENT_OK ? offsite_api_get_json(o, CLI_VOLUMES, &volumes) : code;
+    const bool is_one_by_one =
+        code == CLIENT_OK && json_object_get(volumes, CLI_KEPT_VOLUMES) == NULL;
+    if (code == CLIENT_OK && !is_one_by_one) {
+        code = switch_all_volumes(o, targets);
+    }
+    OFFSITE_FOREACH_KEY (at, targets) {
         const char *volume = json_object_iter_key(at);
-        code = code == CLIENT_OK ? post_volume_action(o, queries, volume, "commit") : code;
+        const json_t *target = json_object_iter_value(at);
+        if (code == CLIENT_OK && is_one_by_one) {
+            code = post_volume_action(o, volume, target, "commit", bytes_of(NULL, 0));
+        }
         if (code == CLIENT_OK) {
             offsite_print("volume %s: restored", volume);
-        } else {
-            (void)post_volume_action(o, queries, volume, "abort");
+        } else if (json_object_get(target, "directory") != NULL) {
+            (void)post_volume_action(o, volume, target, "abort", bytes_of(NULL, 0));
         }
     }
+    /* Even the first commit may have been applied although its request has failed. */
+    *ret_may_be_mixed = is_one_by_one && code != CLIENT_OK && json_object_size(targets) > 1;
     return code;
 }
 
 int offsite_replace_volumes(struct offsite_command_context *o, json_t *parts, const json_t *nodes)
 {
-    json_t *queries = offsite_keep_json_until_exit(o, json_object());
-    return commit_or_abort_volumes(o, queries, stage_volumes(o, parts, nodes, queries));
-}
-
-/* ---- flotilla offsite restore-volume --------------------------------------------------------- */
-
-/* What the command is going to do. The objects are used as sets of their keys. */
-struct volume_restore_plan {
-    json_t *parts;    /* the part of each volume */
-    json_t *nodes;    /* the name of each volume's target node */
-    json_t *lost;     /* the ID of each unreachable node, by its name */
-    json_t *services; /* the services to stop, and to start afterwards */
-};
-
-static void add_volume_services_to_plan(struct offsite_command_context *o,
-                                        struct volume_restore_plan *plan, const json_t *volume)
-{
-    const json_t *services = json_object_get(volume, "services");
-    JSON_IN_FOREACH (service, services) {
-        const char *name = client_text(service, "name");
-        /* If the service has a loader, an earlier attempt has stopped it. */
-        const bool should_run = json_is_true(json_object_get(service, "enabled")) ||
-                                !is_service_absent(volume, loader_name(o, name));
-        if (should_run && !bytes_has_prefix(bytes_of_str(name), BYTES_LITERAL(OFFSITE_LOADER))) {
-            (void)json_object_set(plan->services, name, json_true());
-        }
+    json_t *targets = offsite_keep_json_until_exit(o, json_object());
+    bool may_be_mixed = false;
+    OFFSITE_FOREACH_KEY (at, parts) {
+        const char *volume = json_object_iter_key(at);
+        json_t *part = json_object_iter_value(at);
+        (void)json_object_set_new(targets, volume,
+                                  json_pack("{s:O,s:s,s:s}", "part", part, "node",
+                                            client_text(nodes, volume), "service",
+                                            client_text(part, "service")));
     }
-}
-
-static int add_volume_to_restore_plan(struct offsite_command_context *o,
-                                      struct volume_restore_plan *plan, const char *name,
-                                      json_t *part, const json_t *volume)
-{
-    const bool is_unreachable = cli_fleet_field_is(volume, "state", "node_unreachable");
-    const char *node = o->options->node != NULL ? o->options->node : client_text(volume, "node");
-    if (part == NULL) {
-        return client_next(
-            client_fail(o->client, CLIENT_FAILED, "the backup has no volume %s", name),
-            "flotilla offsite list FILE lists the backups, and --backup selects one");
-    }
-    if (o->options->node == NULL &&
-        (volume == NULL || is_unreachable || cli_fleet_field_is(volume, "state", "node_removed"))) {
-        return client_fail(o->client, CLIENT_FAILED,
-                           "no reachable node has volume %s: choose one with --node", name);
-    }
-    offsite_print("The backup of volume %s is from %s. Later changes are lost.", name,
-                  offsite_format_age(o, client_text(part, "time")));
-    if (is_unreachable) {
-        offsite_print("Its node %s is unreachable, and must be removed from the cluster.",
-                      client_text(volume, "node"));
-        (void)json_object_set(plan->lost, client_text(volume, "node"),
-                              json_object_get(volume, "node_id"));
-    }
-    (void)json_object_set(plan->parts, name, part);
-    (void)json_object_set_new(plan->nodes, name, json_string(node));
-    add_volume_services_to_plan(o, plan, volume);
-    return CLIENT_OK;
-}
-
-/* The service of an anonymous volume is left as it is, because the data goes to a named volume. */
-static int add_argument_to_restore_plan(struct offsite_command_context *o,
-                                        struct volume_restore_plan *plan, const char *name,
-                                        const json_t *index, const json_t *volumes)
-{
-    json_t *part = json_object_get(json_object_get(index, "volumes"), name);
-    const char *target = offsite_restored_name(o, name, part);
-    if (target != name && o->options->node == NULL) {
-        return client_fail(o->client, CLIENT_FAILED,
-                           "the anonymous volume %s is restored into a new named volume: choose "
-                           "its node with --node",
-                           name);
-    }
-    return add_volume_to_restore_plan(o, plan, target, part, cli_volume_find(volumes, target));
-}
-
-static void warn_of_anonymous_data_on_lost_nodes(struct offsite_command_context *o,
-                                                 const struct volume_restore_plan *plan,
-                                                 const json_t *answer)
-{
-    const json_t *volumes = json_object_get(answer, CLI_ANONYMOUS_VOLUMES);
-    JSON_IN_FOREACH (volume, volumes) {
-        if (json_object_get(plan->lost, client_text(volume, "node")) != NULL &&
-            json_is_true(json_object_get(volume, "has_data")) &&
-            !json_is_true(json_object_get(volume, "detached"))) {
-            (void)client_fail(o->client, CLIENT_OK,
-                              "warning: after that removal, %s starts without the data in %s "
-                              "unless you stop it first. Its anonymous volume is %s",
-                              client_text(volume, "service"), client_text(volume, "path"),
-                              client_text(volume, "name"));
-        }
-    }
-}
-
-static int confirm_plan(const struct offsite_command_context *o,
-                        const struct volume_restore_plan *plan)
-{
-    if (json_object_size(plan->lost) > 0 && !o->work->options.yes &&
-        !cli_needs_confirmation(o->work)) {
-        return client_next(
-            client_fail(o->client, CLIENT_FAILED,
-                        "removing a node requires confirmation, so nothing was changed"),
-            "run the command on a terminal, or add --yes");
-    }
-    return cli_confirm(o->work, "%s the services, and replace all data of the volumes?",
-                       json_object_size(plan->lost) > 0 ? "Remove the unreachable node, stop"
-                                                        : "Stop");
-}
-
-/* A removal cannot be undone, so it requires that the backup is readable, and that the nodes are
- * still unreachable after the prompt and the download. */
-static int check_node_removal_is_safe(struct offsite_command_context *o,
-                                      const struct volume_restore_plan *plan)
-{
-    json_t *table = NULL;
-    if (json_object_size(plan->lost) == 0) {
-        return CLIENT_OK;
-    }
-    if (offsite_verify_parts(o, "volume", plan->parts) > 0) {
-        return client_fail(o->client, CLIENT_FAILED,
-                           "the backup cannot be read, so nothing was changed: try again, or "
-                           "select another backup with --backup");
-    }
-    CLIENT_TRY(offsite_api_get_json(o, OFFSITE_MEMBERS, &table));
-    const json_t *members = json_object_get(table, "members");
-    JSON_IN_FOREACH (member, members) {
-        const char *name = client_text(member, "name");
-        if (json_object_get(plan->lost, name) != NULL &&
-            cli_fleet_field_is(member, "state", "alive")) {
-            return client_fail(o->client, CLIENT_FAILED,
-                               "%s is reachable again, so nothing was changed: check whether its "
-                               "volumes still need a restore",
-                               name);
-        }
-    }
-    return CLIENT_OK;
-}
-
-static int require_live_node(struct offsite_command_context *o, const char *node)
-{
-    json_t *table = NULL;
-    uint64_t id = 0;
-    CLIENT_TRY(cli_member_id(o->work, node, &id));
-    CLIENT_TRY(offsite_api_get_json(o, OFFSITE_MEMBERS, &table));
-    return cli_fleet_field_is(cli_row(json_object_get(table, "members"), "id", id), "state",
-                              "alive")
-               ? CLIENT_OK
-               : client_fail(o->client, CLIENT_FAILED, "--node: %s is not reachable", node);
-}
-
-static int replace_volumes_and_start_services(struct offsite_command_context *o,
-                                              const struct volume_restore_plan *plan,
-                                              const char *id)
-{
-    json_t *queries = offsite_keep_json_until_exit(o, json_object());
-    const int staged = stage_volumes(o, plan->parts, plan->nodes, queries);
-    const int code = commit_or_abort_volumes(o, queries, staged);
-    /* This includes the first commit, which may have been applied although its request failed. */
-    if (staged == CLIENT_OK && code != CLIENT_OK && json_object_size(queries) > 1) {
-        const char *starts = "";
-        for (void *at = json_object_iter(plan->services); at != NULL;
-             at = json_object_iter_next(plan->services, at)) {
-            starts = offsite_sprintf(o, "%s; then run flotilla start %s", starts,
-                                     json_object_iter_key(at));
-        }
-        return client_next(client_fail(o->client, CLIENT_FAILED,
-                                       "the restore has failed, and some volumes may be restored "
-                                       "while others are not, so the services stay stopped"),
-                           "fix the cause, and run this command again with --backup %s%s", id,
-                           starts);
-    }
-    CLIENT_TRY(offsite_post_action_to_services(o, plan->services, "start"));
-    if (code != CLIENT_OK) {
-        return client_next(
-            client_fail(
-                o->client, CLIENT_FAILED,
-                "the restore has failed; volumes that were not restored keep their contents"),
-            "fix the cause, and run this command again with --backup %s", id);
-    }
-    offsite_print("The data was restored. Services started: %zu", json_object_size(plan->services));
-    for (void *at = json_object_iter(plan->parts); at != NULL;
-         at = json_object_iter_next(plan->parts, at)) {
-        if (json_object_get(json_object_iter_value(at), "owner") != NULL) {
-            offsite_explain_anonymous_restore(o, json_object_iter_value(at));
-        }
-    }
-    return CLIENT_OK;
-}
-
-int offsite_restore_volumes(struct offsite_command_context *o)
-{
-    struct volume_restore_plan plan = {offsite_keep_json_until_exit(o, json_object()),
-                                       offsite_keep_json_until_exit(o, json_object()),
-                                       offsite_keep_json_until_exit(o, json_object()),
-                                       offsite_keep_json_until_exit(o, json_object())};
-    json_t *index = NULL;
-    json_t *volumes = NULL;
-    json_t *status = NULL;
-    const char *id = NULL;
-    if (o->options->node != NULL) {
-        CLIENT_TRY(require_live_node(o, o->options->node));
-    }
-    CLIENT_TRY(offsite_api_get_json(o, OFFSITE_STATUS, &status));
-    CLIENT_TRY(
-        offsite_select_backup(o, client_text(status, "cluster_id"), o->args, o->arg_count, &id));
-    CLIENT_TRY(offsite_read_backup_index(o, id, &index));
-    CLIENT_TRY(offsite_api_get_json(o, CLI_VOLUMES, &volumes));
-    for (size_t i = 0; i < o->arg_count; i++) {
-        CLIENT_TRY(add_argument_to_restore_plan(o, &plan, o->args[i], index, volumes));
-    }
-    warn_of_anonymous_data_on_lost_nodes(o, &plan, volumes);
-    CLIENT_TRY(confirm_plan(o, &plan));
-    CLIENT_TRY(check_node_removal_is_safe(o, &plan));
-    CLIENT_TRY(offsite_post_action_to_services(o, plan.services, "stop"));
-    for (void *at = json_object_iter(plan.lost); at != NULL;
-         at = json_object_iter_next(plan.lost, at)) {
-        CLIENT_TRY(
-            offsite_remove_member(o, (uint64_t)json_integer_value(json_object_iter_value(at))));
-    }
-    return replace_volumes_and_start_services(o, &plan, id);
+    return offsite_switch_volumes(o, targets, offsite_stage_volumes(o, targets), &may_be_mixed);
 }

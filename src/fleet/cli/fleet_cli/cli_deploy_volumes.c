@@ -103,6 +103,102 @@ static int announce_groups(struct deploy_command *d, const struct volume_group_s
     return code;
 }
 
+/* ---- renamed volumes ------------------------------------------------------------------------- */
+
+static bool file_has_volume(const struct deploy_command *d, const char *volume)
+{
+    char name[VOLUME_GROUP_NAME_MAX];
+    for (size_t i = 0; i < d->count; i++) {
+        const struct manifest *m = &d->services[i].manifest;
+        for (uint32_t k = 0; k < m->volumes.count; k++) {
+            if (strcmp(volume_group_cluster_name(m, manifest_volume_at(m, k).name, name), volume) ==
+                0) {
+                return true;
+            }
+        }
+    }
+    return false;
+}
+
+/* True if the file's project is new, and has all services of the deployed `project`. */
+static bool may_be_renamed_project(const struct deploy_command *d, const char *project)
+{
+    JSON_IN_FOREACH (service, json_object_get(d->deployed, "services")) {
+        bool is_in_file = false;
+        for (size_t i = 0; i < d->count; i++) {
+            is_in_file = is_in_file || bytes_eq_str(manifest_short_name(&d->services[i].manifest),
+                                                    client_text(service, "short_name"));
+        }
+        if (bytes_eq_str(d->services->manifest.project, client_text(service, "project")) ||
+            (cli_fleet_field_is(service, "project", project) &&
+             (!is_in_file || client_text(service, "environment")[0] != '\0'))) {
+            return false;
+        }
+    }
+    return d->deployed != NULL && !cli_deploy_is_environment(d);
+}
+
+/* True if the service drops the volume `old`, or had it under another name of its project.
+ * `short_name` is that of the volume which the service gains. */
+static bool may_be_old_name(const struct deploy_command *d,
+                            const struct deploy_service_definition *s, const json_t *old,
+                            struct bytes short_name)
+{
+    const struct bytes name = bytes_of_str(client_text(old, "name"));
+    const json_t *users = json_object_get(old, "services");
+    JSON_IN_FOREACH (user, users) {
+        if (cli_fleet_field_is(user, "name", s->name)) {
+            return true;
+        }
+    }
+    const size_t at = name.len > short_name.len ? name.len - short_name.len : 0;
+    const char *project = client_text(old, "project");
+    return bytes_eq(bytes_from(name, at), short_name) && (at == 0 || name.data[at - 1] == '-') &&
+           (project[0] != '\0' || json_array_size(users) == 0) &&
+           may_be_renamed_project(d, project);
+}
+
+static void warn_of_renamed_volumes(const struct deploy_command *d,
+                                    const struct deploy_service_definition *s,
+                                    const json_t *existing)
+{
+    const struct manifest *m = &s->manifest;
+    char name[VOLUME_GROUP_NAME_MAX];
+    for (uint32_t i = 0; i < m->volumes.count; i++) {
+        volume_group_cluster_name(m, manifest_volume_at(m, i).name, name);
+        if (manifest_is_volume_repeated(m, i) || cli_volume_find(existing, name) != NULL) {
+            continue;
+        }
+        JSON_IN_FOREACH (old, json_object_get(existing, "volumes")) {
+            const char *old_name = client_text(old, "name");
+            if (client_text(old, "directory")[0] != '\0' && !file_has_volume(d, old_name) &&
+                may_be_old_name(d, s, old,
+                                manifest_strip_project(m->project, bytes_of_str(name)))) {
+                (void)client_fail(&s->work.client, CLIENT_OK,
+                                  "warning: the volume %s is new and starts empty, while the data "
+                                  "stays in %s. If you have renamed the volume or its project, "
+                                  "use the old name again, or copy the data: flotilla volume "
+                                  "backup %s - --stop | flotilla volume restore %s -",
+                                  name, old_name, old_name, name);
+            }
+        }
+    }
+}
+
+/* Runs after seeding, so that a seeded volume does not count as empty. */
+static void warn_of_all_renamed_volumes(const struct deploy_command *d)
+{
+    json_t *existing = NULL;
+    for (size_t i = 0; i < d->count; i++) {
+        if (d->services[i].is_chosen && d->services[i].manifest.volumes.count > 0) {
+            existing =
+                existing != NULL ? existing : cli_fleet_try_get(&d->work->client, CLI_VOLUMES);
+            warn_of_renamed_volumes(d, &d->services[i], existing);
+        }
+    }
+    json_decref(existing);
+}
+
 int cli_deploy_prepare_volumes(struct deploy_command *d)
 {
     char base[PATH_MAX];
@@ -122,6 +218,9 @@ int cli_deploy_prepare_volumes(struct deploy_command *d)
             volume_seed_new_volumes(&(struct volume_seed_file){d->work, base, services, d->count});
     }
     mem_free(services);
+    if (code == CLIENT_OK) {
+        warn_of_all_renamed_volumes(d);
+    }
     return code;
 }
 

@@ -309,10 +309,10 @@ static void on_tunnel_closed(void *self)
 static bool parse_transfer_action(struct bytes word, uint32_t *ret_action)
 {
     static const char *const ACTIONS[] = {[SHIM_VOLUME_BACKUP] = "backup",
-                                        [SHIM_VOLUME_RESTORE] = "restore",
-                                        [SHIM_VOLUME_COPY_LIVE] = "copy",
-                                        [SHIM_VOLUME_MERGE] = "merge",
-                                        [SHIM_VOLUME_FILL] = "fill"};
+                                          [SHIM_VOLUME_RESTORE] = "restore",
+                                          [SHIM_VOLUME_COPY_LIVE] = "copy",
+                                          [SHIM_VOLUME_MERGE] = "merge",
+                                          [SHIM_VOLUME_FILL] = "fill"};
     for (uint32_t action = 0; action < COUNT_OF(ACTIONS); action++) {
         if (ACTIONS[action] != NULL && bytes_eq_str(word, ACTIONS[action])) {
             *ret_action = action;
@@ -446,27 +446,6 @@ static struct bytes volume_variable_name(struct bytes name, char dest[MANIFEST_N
     return bytes_of_str(dest);
 }
 
-/* Returns the volume after which the variable of `name` is named. That is `name`, unless a staged
- * volume stands in for another one. */
-static struct bytes volume_of_variable(const struct manifest *m, struct bytes name)
-{
-    for (uint32_t i = 0; i < m->env.count && manifest_is_volume_staged(m, name); i++) {
-        if (!bytes_eq_str(m->env.at[i].name, FLEET_STANDS_FOR)) {
-            continue;
-        }
-        for (struct bytes rest = m->env.at[i].text; rest.len > 0;) {
-            const struct bytes pair = bytes_of(rest.data, bytes_find(rest, ' '));
-            const size_t at = bytes_find(pair, '=');
-            if (at < pair.len && bytes_eq(bytes_of(pair.data, at), name) &&
-                manifest_validate_name(bytes_from(pair, at + 1)) == NULL) {
-                return bytes_from(pair, at + 1);
-            }
-            rest = bytes_from(rest, min_u64(pair.len + 1, rest.len));
-        }
-    }
-    return name;
-}
-
 static enum err add_volumes_to_spec(const struct supervised_instance *it,
                                     struct volume_spec_buffers *texts, struct shim_spec *spec,
                                     struct err_note *note)
@@ -485,16 +464,16 @@ static enum err add_volumes_to_spec(const struct supervised_instance *it,
         if (err != ERR_OK) {
             return err_note_wrap(note, err, "waiting for volume %.*s", BYTES_PRINT(volume.name));
         }
-        texts->volumes[i] = (struct shim_volume){
-            .name = volume.name,
-            .directory = bytes_of_str(texts->directories[i]),
-            .target = volume.path,
-            .variable = volume_variable_name(
-                manifest_short_volume(m, volume_of_variable(m, volume.name)), texts->variables[i]),
-            .subpath = volume.subpath,
-            .is_read_only = volume.is_read_only,
-            .skips_copy = volume.skips_copy,
-            .is_repeated = manifest_is_volume_repeated(m, i)};
+        texts->volumes[i] =
+            (struct shim_volume){.name = volume.name,
+                                 .directory = bytes_of_str(texts->directories[i]),
+                                 .target = volume.path,
+                                 .variable = volume_variable_name(
+                                     manifest_short_volume(m, volume.name), texts->variables[i]),
+                                 .subpath = volume.subpath,
+                                 .is_read_only = volume.is_read_only,
+                                 .skips_copy = volume.skips_copy,
+                                 .is_repeated = manifest_is_volume_repeated(m, i)};
     }
     if (!are_real) {
         return ERR_OK;

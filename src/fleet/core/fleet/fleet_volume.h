@@ -27,10 +27,6 @@ enum {
     FLEET_KEPT_MS = 7 * 24 * 3600 * 1000
 };
 
-/* A variable of a service with `backup.staged`, such as "copy=data copy-logs=logs". The staged
- * volume before each "=" gets the variable VOLUME_... of the volume after it. */
-#define FLEET_STANDS_FOR "STAGED_VOLUMES"
-
 enum fleet_volume_operation {
     FLEET_VOLUME_CREATED,
     FLEET_VOLUME_BEGIN, /* creates the volume if it does not exist; cancels an earlier BEGIN */

@@ -134,7 +134,8 @@ clk_ms js_group_cluster_time_ms(const struct js_group_owner_state *home)
 
 uint64_t js_group_time_to_wall_ns(const struct js_group_owner_state *home, uint64_t time_ns)
 {
-    return clk_shift(time_ns, group_wall_clock_offset_ns(home->edge, home->group));
+    return clk_shift(time_ns,
+                     home != NULL ? group_wall_clock_offset_ns(home->edge, home->group) : 0);
 }
 
 uint64_t js_wall_to_group_time_ns(const struct js_thread_state *edge, raft_group_id group,

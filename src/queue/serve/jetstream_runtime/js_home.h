@@ -56,6 +56,7 @@ void js_forward_to_group_owner(const struct js_request *request,
 /* Returns the timestamp that a log entry of the home's group would get now. */
 clk_ms js_group_cluster_time_ms(const struct js_group_owner_state *home);
 /* Converts a time that is stored in the home's group to the date that clients see. 0 stays 0. */
+/* `home` is NULL for the state in a backup, whose times stay as they are. */
 uint64_t js_group_time_to_wall_ns(const struct js_group_owner_state *home, uint64_t time_ns);
 /* Converts a client's date to the time of the group. 0 stays 0. */
 uint64_t js_wall_to_group_time_ns(const struct js_thread_state *edge, raft_group_id group,

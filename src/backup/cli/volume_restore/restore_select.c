@@ -1,0 +1,365 @@
+/* Decides which volumes a restore replaces, from which parts of the backup, and on which nodes. */
+#include "cli_common/cli_project.h"
+#include "fleet_cli/cli_volume.h"
+#include "json_in/json_in.h"
+#include "manifest/manifest_project.h"
+#include "offsite/offsite_loader.h"
+#include "volume_restore/volume_restore_priv.h"
+
+static json_t *new_object(struct offsite_command_context *o)
+{
+    return offsite_keep_json_until_exit(o, json_object());
+}
+
+int restore_plan_init(struct offsite_command_context *o, struct restore_plan *plan)
+{
+    *plan = (struct restore_plan){.o = o,
+                                  .project = o->options->project,
+                                  .targets = new_object(o),
+                                  .lost = new_object(o),
+                                  .services = new_object(o)};
+    CLIENT_TRY(cli_select_environment(o->work, o->options->env, &plan->project));
+    return offsite_api_get_json(o, CLI_VOLUMES, &plan->volumes);
+}
+
+/* ---- arguments ------------------------------------------------------------------------------- */
+
+static const char *short_name_of(const char *project, const char *volume)
+{
+    return (const char *)manifest_strip_project(bytes_of_str(project), bytes_of_str(volume)).data;
+}
+
+const char *restore_qualify_volume(const struct restore_plan *plan, const char *name)
+{
+    char label[MANIFEST_NAME_MAX];
+    return plan->project == NULL
+               ? name
+               : offsite_sprintf(
+                     plan->o, "%.*s-%s",
+                     BYTES_PRINT(manifest_project_label(bytes_of_str(plan->project), label)),
+                     short_name_of(plan->project, name));
+}
+
+static bool is_used_by(const json_t *volume, const char *service)
+{
+    JSON_IN_FOREACH (user, json_object_get(volume, "services")) {
+        if (cli_fleet_field_is(user, "name", service)) {
+            return true;
+        }
+    }
+    return false;
+}
+
+static void add_volumes_of_service(const struct restore_plan *plan, const char *service,
+                                   json_t *names)
+{
+    JSON_IN_FOREACH (volume, json_object_get(plan->volumes, "volumes")) {
+        if (is_used_by(volume, service)) {
+            (void)json_object_set(names, client_text(volume, "name"), json_false());
+        }
+    }
+}
+
+int restore_resolve_argument(const struct restore_plan *plan, const char *argument, json_t *names)
+{
+    const char *name = restore_qualify_volume(plan, argument);
+    const json_t *volume = cli_volume_find(plan->volumes, name);
+    volume = volume != NULL ? volume : cli_volume_find_kept(plan->volumes, name);
+    if (volume != NULL && plan->project != NULL && json_object_get(volume, "project") != NULL &&
+        !cli_fleet_field_is(volume, "project", plan->project)) {
+        return client_fail(plan->o->client, CLIENT_FAILED,
+                           "the volume %s does not belong to the project %s", name, plan->project);
+    }
+    json_t *found = new_object(plan->o);
+    struct cli_selection selection = {.service = argument};
+    if (volume == NULL || is_used_by(volume, name) || is_used_by(volume, argument)) {
+        CLIENT_TRY(cli_select_services(plan->o->work, plan->project, argument, false, &selection));
+        JSON_IN_FOREACH (service, offsite_keep_json_until_exit(plan->o, selection.services)) {
+            add_volumes_of_service(plan, client_text(service, "name"), found);
+        }
+        add_volumes_of_service(plan, selection.service != NULL ? selection.service : "", found);
+    }
+    /* The value says whether the user has named the volume itself. */
+    (void)(json_object_size(found) > 0 ? json_object_update_missing(names, found)
+                                       : json_object_set(names, name, json_true()));
+    return CLIENT_OK;
+}
+
+int restore_read_index(struct restore_plan *plan, json_t *names)
+{
+    json_t *status = NULL;
+    const char *id = NULL;
+    const char **wanted = offsite_alloc(plan->o, (json_object_size(names) + 1) * sizeof(*wanted));
+    size_t count = 0;
+    OFFSITE_FOREACH_KEY (at, names) { /* a service may have volumes that are not backed up */
+        const json_t *backup =
+            json_object_get(cli_volume_find(plan->volumes, json_object_iter_key(at)), "backup");
+        if (json_is_true(json_object_iter_value(at)) || json_object_size(names) == 1 ||
+            (json_object_get(backup, "where") != NULL &&
+             !cli_fleet_field_is(backup, "state", "skipped"))) {
+            wanted[count++] = json_object_iter_key(at);
+        }
+    }
+    CLIENT_TRY(offsite_api_get_json(plan->o, OFFSITE_STATUS, &status));
+    CLIENT_TRY(
+        offsite_select_backup(plan->o, client_text(status, "cluster_id"), wanted, count, &id));
+    return offsite_read_backup_index(plan->o, id, &plan->index);
+}
+
+static json_t *part_of(const struct restore_plan *plan, const char *name)
+{
+    return json_object_get(json_object_get(plan->index, "volumes"), name);
+}
+
+json_t *restore_find_part(const struct restore_plan *plan, const char *name)
+{
+    if (part_of(plan, name) == NULL) {
+        (void)client_next(
+            client_fail(plan->o->client, CLIENT_FAILED, "the backup has no volume %s", name),
+            "flotilla backups list shows the backups, and --backup selects one");
+    }
+    return part_of(plan, name);
+}
+
+/* ---- nodes ----------------------------------------------------------------------------------- */
+
+bool restore_is_lost(const json_t *volume)
+{
+    return cli_fleet_field_is(volume, "state", "node_unreachable") ||
+           cli_fleet_field_is(volume, "state", "node_removed");
+}
+
+/* Adds the labels that the services of `volume` require to `labels`. */
+static int add_required_labels(const struct restore_plan *plan, const json_t *volume,
+                               json_t *labels)
+{
+    JSON_IN_FOREACH (service, json_object_get(volume, "services")) {
+        json_t *release = NULL;
+        CLIENT_TRY(offsite_current_release(plan->o, client_text(service, "name"), &release));
+        (void)json_array_extend(
+            labels,
+            json_object_get(json_object_get(json_object_get(release, "file"), "place"), "require"));
+    }
+    return CLIENT_OK;
+}
+
+/* Prefers the node with the most required labels, and then the one with the fewest volumes. */
+static int64_t rate_node(const struct restore_plan *plan, const json_t *node, const json_t *labels)
+{
+    const char *own = offsite_sprintf(plan->o, ",%s,", client_text(node, "labels"));
+    int64_t rating = json_is_true(json_object_get(node, "draining")) ? -INT32_MAX : 0;
+    JSON_IN_FOREACH (label, labels) {
+        rating += strstr(own, offsite_sprintf(plan->o, ",%s,", json_string_value(label))) != NULL
+                      ? UINT32_MAX
+                      : 0;
+    }
+    JSON_IN_FOREACH (volume, json_object_get(plan->volumes, "volumes")) {
+        rating -= client_number(volume, "node_id") == client_number(node, "id");
+    }
+    return rating;
+}
+
+/* Gives all targets without a node the same one, since their services may connect them. */
+static int choose_missing_node(struct restore_plan *plan)
+{
+    json_t *labels = offsite_keep_json_until_exit(plan->o, json_array());
+    json_t *nodes = NULL;
+    const json_t *best = NULL;
+    OFFSITE_FOREACH_KEY (at, plan->targets) {
+        if (json_object_get(json_object_iter_value(at), "node") == NULL) {
+            CLIENT_TRY(add_required_labels(
+                plan, cli_volume_find(plan->volumes, json_object_iter_key(at)), labels));
+        }
+    }
+    CLIENT_TRY(offsite_api_get_json(plan->o, CLI_FLEET_NODES, &nodes));
+    JSON_IN_FOREACH (node, json_object_get(nodes, "nodes")) {
+        if (cli_fleet_field_is(node, "state", "alive") && client_text(node, "refusal")[0] == '\0' &&
+            (best == NULL || rate_node(plan, node, labels) > rate_node(plan, best, labels))) {
+            best = node;
+        }
+    }
+    OFFSITE_FOREACH_KEY (at, plan->targets) {
+        json_t *target = json_object_iter_value(at);
+        if (json_object_get(target, "node") == NULL &&
+            json_object_set(target, "node", json_object_get(best, "name")) != 0) {
+            return client_fail(plan->o->client, CLIENT_FAILED,
+                               "no reachable node runs services: see flotilla status");
+        }
+    }
+    return CLIENT_OK;
+}
+
+/* ---- targets --------------------------------------------------------------------------------- */
+
+void restore_add_services(struct restore_plan *plan, const json_t *volume)
+{
+    JSON_IN_FOREACH (service, json_object_get(volume, "services")) {
+        const char *name = client_text(service, "name");
+        /* Below feature level 5, only its loader shows that a restore has stopped a service. */
+        const bool should_run =
+            json_is_true(json_object_get(service, "enabled")) ||
+            json_is_true(json_object_get(service, "paused")) ||
+            is_used_by(volume, offsite_loader_name(plan->o, OFFSITE_LOADER, name));
+        if (should_run && !bytes_has_prefix(bytes_of_str(name), BYTES_LITERAL(OFFSITE_LOADER))) {
+            (void)json_object_set(plan->services, name, json_true());
+        }
+    }
+}
+
+/* Returns the new target. Without `part`, the volume becomes empty. */
+static json_t *add_target(struct restore_plan *plan, const char *name, json_t *part)
+{
+    const json_t *volume = cli_volume_find(plan->volumes, name);
+    const char *node = plan->o->options->node;
+    node = node != NULL || volume == NULL || restore_is_lost(volume) ? node
+                                                                     : client_text(volume, "node");
+    json_t *target = json_pack("{s:O*,s:s*,s:O*,s:s*}", "part", part, "node", node, "service",
+                               json_object_get(part, "service"), "project", plan->project);
+    (void)json_object_set_new(plan->targets, name, target);
+    if (cli_fleet_field_is(volume, "state", "node_unreachable")) {
+        (void)json_object_set(plan->lost, client_text(volume, "node"),
+                              json_object_get(volume, "node_id"));
+    }
+    restore_add_services(plan, volume);
+    return target;
+}
+
+/* A service needs all its volumes on one node, so those on a lost node are restored together. */
+static void add_connected_lost_volumes(const struct restore_plan *plan, json_t *names)
+{
+    for (size_t known = 0; known < json_object_size(names);) {
+        known = json_object_size(names);
+        JSON_IN_FOREACH (volume, json_object_get(plan->volumes, "volumes")) {
+            json_t *connected = new_object(plan->o);
+            if (!restore_is_lost(volume) ||
+                json_object_get(names, client_text(volume, "name")) == NULL) {
+                continue;
+            }
+            JSON_IN_FOREACH (service, json_object_get(volume, "services")) {
+                add_volumes_of_service(plan, client_text(service, "name"), connected);
+            }
+            (void)json_object_update_missing(names, connected);
+        }
+    }
+}
+
+/* The service of an anonymous volume is left as it is, because the data goes to a named volume. */
+int restore_select_in_place(struct restore_plan *plan, json_t *names, bool chooses_node)
+{
+    size_t parts = 0;
+    if (chooses_node) {
+        add_connected_lost_volumes(plan, names);
+    }
+    OFFSITE_FOREACH_KEY (at, names) {
+        const char *name = json_object_iter_key(at);
+        json_t *part = part_of(plan, name);
+        const bool is_gone = restore_is_lost(cli_volume_find(plan->volumes, name));
+        parts += part != NULL;
+        if (json_is_true(json_object_iter_value(at)) && restore_find_part(plan, name) == NULL) {
+            return CLIENT_FAILED;
+        }
+        if (part == NULL) {
+            offsite_print("The backup has no volume %s, so that volume %s.", name,
+                          is_gone ? "starts empty" : "stays as it is");
+        }
+        const json_t *target =
+            part != NULL || is_gone
+                ? add_target(plan, offsite_restored_name(plan->o, name, part), part)
+                : NULL;
+        if (!chooses_node && json_object_get(target, "node") == NULL) {
+            return client_fail(plan->o->client, CLIENT_FAILED,
+                               "no reachable node has volume %s: choose one with --node",
+                               offsite_restored_name(plan->o, name, part));
+        }
+    }
+    return parts > 0 ? choose_missing_node(plan)
+                     : client_fail(plan->o->client, CLIENT_FAILED,
+                                   "the backup has none of these volumes, so nothing was changed");
+}
+
+/* Returns the volume in a service file that corresponds to `source`: the one with the same name
+ * within its project, or else the first one if `may_be_first`. Returns NULL if there is none. */
+static const char *find_counterpart(const struct restore_plan *plan, const json_t *file,
+                                    const char *source, bool may_be_first)
+{
+    const char *wanted =
+        short_name_of(client_text(cli_volume_find(plan->volumes, source), "project"), source);
+    const char *first = NULL;
+    JSON_IN_FOREACH (entry, json_object_get(file, "volumes")) {
+        const char *name = offsite_volume_of_entry(plan->o, entry);
+        if (strcmp(short_name_of(client_text(file, "project"), name), wanted) == 0) {
+            return name;
+        }
+        first = first != NULL ? first : name;
+    }
+    return may_be_first ? first : NULL;
+}
+
+int restore_select_other_service(struct restore_plan *plan, json_t *names)
+{
+    struct offsite_command_context *o = plan->o;
+    struct cli_selection to = {0};
+    json_t *release = NULL;
+    CLIENT_TRY(cli_select_services(o->work, NULL, o->options->to, false, &to));
+    json_decref(to.services);
+    if (to.service == NULL) {
+        return cli_usage(o->work->call, "--to needs one service, such as %s/db", to.project);
+    }
+    CLIENT_TRY(offsite_current_release(o, to.service, &release));
+    const json_t *file = json_object_get(release, "file");
+    plan->project = json_string_value(json_object_get(file, "project"));
+    OFFSITE_FOREACH_KEY (at, names) {
+        const char *source = json_object_iter_key(at);
+        json_t *part = restore_find_part(plan, source);
+        CLIENT_TRY(part != NULL ? CLIENT_OK : CLIENT_FAILED);
+        const char *name = find_counterpart(plan, file, source,
+                                            json_object_size(names) == 1 || offsite_is_dump(part));
+        if (name == NULL || json_object_get(plan->targets, name) != NULL) {
+            return client_fail(
+                o->client, CLIENT_FAILED,
+                "%s has no volume that corresponds to %s: restore one volume at a time", to.service,
+                source);
+        }
+        if (json_object_get(names, name) != NULL) {
+            return client_fail(o->client, CLIENT_FAILED,
+                               "%s uses the original volume %s, which --to never replaces",
+                               to.service, name);
+        }
+        (void)json_object_set_new(add_target(plan, name, part), "service", json_string(to.service));
+    }
+    return choose_missing_node(plan);
+}
+
+int restore_select_new_volume(struct restore_plan *plan, json_t *names)
+{
+    struct offsite_command_context *o = plan->o;
+    const char *source = json_object_iter_key(json_object_iter(names));
+    if (json_object_size(names) != 1) {
+        return cli_usage(o->work->call, "--as needs one volume, such as %s", source);
+    }
+    json_t *part = restore_find_part(plan, source);
+    CLIENT_TRY(part != NULL ? CLIENT_OK : CLIENT_FAILED);
+    if (offsite_is_dump(part)) {
+        return client_next(
+            client_fail(o->client, CLIENT_FAILED,
+                        "the backup of %s is a dump, which needs a service to load it", source),
+            "deploy a second database and name it with --to, or use flotilla backups get %s --dump",
+            source);
+    }
+    if (plan->project == NULL) { /* the copy has the same data, so it gets the same owner */
+        plan->project =
+            json_string_value(json_object_get(cli_volume_find(plan->volumes, source), "project"));
+    }
+    const char *name = restore_qualify_volume(plan, o->options->as);
+    const json_t *existing = cli_volume_find(plan->volumes, name);
+    if (manifest_validate_name(bytes_of_str(name)) != NULL) {
+        return cli_usage(o->work->call,
+                         "--as: invalid volume name \"%s\": use a-z, 0-9 and hyphens", name);
+    }
+    if (client_text(existing, "directory")[0] != '\0' || strcmp(name, source) == 0) {
+        return client_fail(o->client, CLIENT_FAILED,
+                           "the volume %s exists: choose another name for --as", name);
+    }
+    (void)add_target(plan, name, part);
+    return choose_missing_node(plan);
+}

@@ -1,0 +1,390 @@
+/* Carries out restores of volumes, and takes them back.
+ *
+ * A command may be killed at any point, and then be run again. The volumes have either all their
+ * old or all their new contents (offsite_volume.c), and the cluster records which services the
+ * command has stopped. */
+#include "volume_restore/volume_restore.h"
+
+#include "cluster_cli/cluster_cli.h"
+#include "fleet_cli/cli_volume.h"
+#include "json_in/json_in.h"
+#include "loop/loop.h"
+#include "offsite/offsite_loader.h"
+#include "tunnel_client/tunnel_client.h"
+#include "volume_restore/volume_restore_priv.h"
+
+#include <unistd.h>
+
+/* A service that no node has taken for this long is reported. */
+#define PLACEMENT_WAIT CLK_S(20)
+
+enum {
+    RESTARTS_REPORTED = 2
+};
+
+/* ---- starting the services ------------------------------------------------------------------- */
+
+static bool answers(const json_t *service)
+{
+    return cli_fleet_service_can_serve(service) || cli_fleet_field_is(service, "kind", "job") ||
+           (json_is_true(json_object_get(service, "pinned")) &&
+            client_number(service, "count") == 0);
+}
+
+static bool answers_or_is_stuck(const json_t *service, const void *placed_by)
+{
+    bool is_stuck =
+        cli_fleet_field_is(service, "state", "stopped") ||
+        (client_text(service, "waiting")[0] != '\0' && loop_clock() >= *(const clk_ns *)placed_by);
+    JSON_IN_FOREACH (instance, json_object_get(service, "instances")) {
+        is_stuck = is_stuck || (cli_fleet_is_unhealthy(instance) &&
+                                (client_number(instance, "restarts") >= RESTARTS_REPORTED ||
+                                 cli_fleet_field_is(instance, "state", "given_up")));
+    }
+    return is_stuck || answers(service);
+}
+
+/* Waits until each service answers, and explains those that do not. */
+static int await_services(const struct restore_plan *plan)
+{
+    struct offsite_command_context *o = plan->o;
+    const clk_ns placed_by = loop_clock() + PLACEMENT_WAIT;
+    int code = CLIENT_OK;
+    OFFSITE_FOREACH_KEY (at, plan->services) {
+        const char *name = json_object_iter_key(at);
+        const char *target = offsite_sprintf(o, CLI_FLEET_SERVICES "/%s", name);
+        json_t *service = NULL;
+        (void)offsite_poll_api_until(o, offsite_sprintf(o, "%s to become ready", name), target,
+                                     answers_or_is_stuck, &placed_by);
+        CLIENT_TRY(offsite_api_get_json(o, target, &service));
+        if (!answers(service)) {
+            struct offsite_child_process_spec why = offsite_flotilla_child_spec(
+                o, OFFSITE_ARGS("why", offsite_sprintf(o, "/%s", name)), false);
+            why.output = STDOUT_FILENO;
+            (void)offsite_run_child(o, &why);
+            code = client_fail(o->client, CLIENT_FAILED,
+                               "the volumes were replaced, but %s does not become ready", name);
+        }
+    }
+    return code;
+}
+
+/* Starts the services on the new contents, or else on the old. `code` is the result of staging. */
+static int switch_and_start(const struct restore_plan *plan, int code)
+{
+    struct offsite_command_context *o = plan->o;
+    bool may_be_mixed = false;
+    code = offsite_switch_volumes(o, plan->targets, code, &may_be_mixed);
+    if (may_be_mixed) {
+        return client_next(
+            client_fail(
+                o->client, CLIENT_FAILED,
+                "some volumes may be restored while others are not, so the services stay stopped"),
+            "fix the cause, run this command again, and then start the services");
+    }
+    CLIENT_TRY(offsite_post_action_to_services(o, plan->services, "start"));
+    if (code != CLIENT_OK) {
+        return client_next(
+            client_fail(
+                o->client, CLIENT_FAILED,
+                "the restore has failed; flotilla volume ls shows which data the volumes have"),
+            "fix the cause, and run this command again");
+    }
+    json_t *volumes = NULL;
+    code = await_services(plan);
+    CLIENT_TRY(offsite_api_get_json(o, CLI_VOLUMES, &volumes));
+    OFFSITE_FOREACH_KEY (at, plan->targets) {
+        const char *name = json_object_iter_key(at);
+        const char *before = client_text(cli_volume_find(plan->volumes, name), "directory");
+        if (cli_fleet_field_is(cli_volume_find_kept(volumes, name), "directory", before)) {
+            offsite_print("The replaced data is kept for 7 days, space permitting: flotilla "
+                          "backups undo %s brings it back.",
+                          name);
+            break;
+        }
+    }
+    if (code == CLIENT_OK) {
+        offsite_print("The data was restored. Services started: %zu",
+                      json_object_size(plan->services));
+    }
+    return code;
+}
+
+/* ---- before anything is changed -------------------------------------------------------------- */
+
+/* Prints the age of the data, and fails if a dump has no service to load it. */
+static int describe_targets(const struct restore_plan *plan)
+{
+    OFFSITE_FOREACH_KEY (at, plan->targets) {
+        const char *name = json_object_iter_key(at);
+        const json_t *part = json_object_get(json_object_iter_value(at), "part");
+        if (part != NULL) {
+            offsite_print("The backup of volume %s is from %s.%s", name,
+                          offsite_format_age(plan->o, client_text(part, "time")),
+                          plan->o->options->as == NULL ? " Later changes are lost." : "");
+        }
+    }
+    JSON_IN_FOREACH (volume, json_object_get(plan->volumes, CLI_ANONYMOUS_VOLUMES)) {
+        if (json_object_get(plan->lost, client_text(volume, "node")) != NULL &&
+            json_is_true(json_object_get(volume, "has_data")) &&
+            !json_is_true(json_object_get(volume, "detached"))) {
+            (void)client_fail(plan->o->client, CLIENT_OK,
+                              "warning: after the removal of its node, %s starts without the data "
+                              "in %s unless you stop it first. Its anonymous volume is %s",
+                              client_text(volume, "service"), client_text(volume, "path"),
+                              client_text(volume, "name"));
+        }
+    }
+    return offsite_check_loaders(plan->o, plan->targets);
+}
+
+/* Returns the node of a replaced volume that may still run its services unseen, or NULL. */
+static const char *find_absent_node(const struct restore_plan *plan)
+{
+    OFFSITE_FOREACH_KEY (at, plan->targets) {
+        const json_t *volume = cli_volume_find(plan->volumes, json_object_iter_key(at));
+        if (restore_is_lost(volume)) {
+            return client_text(volume, "node")[0] != '\0' ? client_text(volume, "node")
+                                                          : "the removed node";
+        }
+    }
+    return NULL;
+}
+
+static int confirm_plan(const struct restore_plan *plan, bool is_released_command)
+{
+    const struct offsite_command_context *o = plan->o;
+    const char *absent = find_absent_node(plan);
+    OFFSITE_FOREACH_KEY (at, plan->lost) {
+        offsite_print("The node %s is unreachable, and must be removed from the cluster.",
+                      json_object_iter_key(at));
+    }
+    if (absent != NULL && !o->options->old_machine_is_off) {
+        (void)client_fail(o->client, CLIENT_OK,
+                          "warning: the services may still be running on %s. Turn its machine off, "
+                          "or both copies of the data accept writes",
+                          absent);
+    }
+    if (absent != NULL && !is_released_command && !o->options->old_machine_is_off) {
+        CLIENT_TRY(cli_needs_confirmation(o->work)
+                       ? cli_confirm(o->work, "Is the machine of %s turned off?", absent)
+                       : client_next(client_fail(o->client, CLIENT_FAILED, "nothing was changed"),
+                                     "when that machine is off, run this command again with "
+                                     "--old-machine-is-off"));
+    } else if (is_released_command && json_object_size(plan->lost) > 0 && !o->work->options.yes &&
+               !cli_needs_confirmation(o->work)) {
+        return client_next(
+            client_fail(o->client, CLIENT_FAILED,
+                        "removing a node requires confirmation, so nothing was changed"),
+            "run the command on a terminal, or add --yes");
+    }
+    return o->options->as != NULL
+               ? CLIENT_OK
+               : cli_confirm(o->work, "%s the services, and replace all data of the volumes?",
+                             json_object_size(plan->lost) > 0 ? "Remove the unreachable node, stop"
+                                                              : "Stop");
+}
+
+/* A removal cannot be undone, so it requires that the backup is readable, and that the nodes are
+ * still unreachable after the prompt and the download. */
+static int check_node_removal_is_safe(const struct restore_plan *plan)
+{
+    struct offsite_command_context *o = plan->o;
+    json_t *parts = offsite_keep_json_until_exit(o, json_object());
+    json_t *table = NULL;
+    OFFSITE_FOREACH_KEY (at, plan->targets) {
+        (void)json_object_set(parts, json_object_iter_key(at),
+                              json_object_get(json_object_iter_value(at), "part"));
+    }
+    if (offsite_verify_parts(o, "volume", parts) > 0) {
+        return client_fail(o->client, CLIENT_FAILED,
+                           "the backup cannot be read, so nothing was changed: try again, or "
+                           "select another backup with --backup");
+    }
+    CLIENT_TRY(offsite_api_get_json(o, OFFSITE_MEMBERS, &table));
+    JSON_IN_FOREACH (member, json_object_get(table, "members")) {
+        const char *name = client_text(member, "name");
+        if (json_object_get(plan->lost, name) != NULL &&
+            cli_fleet_field_is(member, "state", "alive")) {
+            return client_fail(o->client, CLIENT_FAILED,
+                               "%s is reachable again, so nothing was changed: check whether its "
+                               "volumes still need a restore",
+                               name);
+        }
+    }
+    return CLIENT_OK;
+}
+
+static int require_live_node(struct offsite_command_context *o, const char *node)
+{
+    json_t *table = NULL;
+    uint64_t id = 0;
+    CLIENT_TRY(cli_member_id(o->work, node, &id));
+    CLIENT_TRY(offsite_api_get_json(o, OFFSITE_MEMBERS, &table));
+    return cli_fleet_field_is(cli_row(json_object_get(table, "members"), "id", id), "state",
+                              "alive")
+               ? CLIENT_OK
+               : client_fail(o->client, CLIENT_FAILED, "--node: %s is not reachable", node);
+}
+
+/* ---- restore --------------------------------------------------------------------------------- */
+
+static void print_next_steps(const struct restore_plan *plan)
+{
+    struct offsite_command_context *o = plan->o;
+    OFFSITE_FOREACH_KEY (at, plan->targets) {
+        const json_t *part = json_object_get(json_object_iter_value(at), "part");
+        if (part != NULL && o->options->as != NULL) {
+            offsite_print(
+                "The new volume is %s. To use it, name it in \"volumes\" of a service file.",
+                json_object_iter_key(at));
+        } else if (json_object_get(part, "owner") != NULL && o->options->to == NULL) {
+            offsite_explain_anonymous_restore(o, part);
+        }
+    }
+    if (o->options->to != NULL) {
+        offsite_print(
+            "If the backup contains database accounts, %s now has the passwords of the original. "
+            "If its clients are rejected, "
+            "set its own password again inside flotilla exec %s, for example with ALTER USER.",
+            o->options->to, o->options->to);
+    }
+    JSON_IN_FOREACH (volume, json_object_get(plan->volumes, "volumes")) {
+        const char *name = client_text(volume, "name");
+        if (json_object_get(plan->lost, client_text(volume, "node")) != NULL &&
+            json_object_get(plan->targets, name) == NULL) {
+            offsite_print("Volume %s was on %s too: restore it with flotilla backups restore %s",
+                          name, client_text(volume, "node"), name);
+        }
+    }
+}
+
+static int run_plan(const struct restore_plan *plan, bool is_released_command)
+{
+    struct offsite_command_context *o = plan->o;
+    CLIENT_TRY(o->options->node != NULL ? require_live_node(o, o->options->node) : CLIENT_OK);
+    CLIENT_TRY(describe_targets(plan));
+    CLIENT_TRY(confirm_plan(plan, is_released_command));
+    CLIENT_TRY(json_object_size(plan->lost) > 0 ? check_node_removal_is_safe(plan) : CLIENT_OK);
+    if (json_object_size(plan->services) > 0) {
+        offsite_print("Stopping the services. If this command is interrupted, run it again.");
+    }
+    CLIENT_TRY(offsite_post_action_to_services(o, plan->services, "stop?paused"));
+    OFFSITE_FOREACH_KEY (at, plan->lost) {
+        CLIENT_TRY(
+            offsite_remove_member(o, (uint64_t)json_integer_value(json_object_iter_value(at))));
+    }
+    CLIENT_TRY(switch_and_start(plan, offsite_stage_volumes(o, plan->targets)));
+    print_next_steps(plan);
+    return CLIENT_OK;
+}
+
+int volume_restore_released_command(struct offsite_command_context *o)
+{
+    struct restore_plan plan;
+    json_t *names = offsite_keep_json_until_exit(o, json_object());
+    CLIENT_TRY(restore_plan_init(o, &plan));
+    for (size_t i = 0; i < o->arg_count; i++) {
+        (void)json_object_set(names, o->args[i], json_true());
+    }
+    CLIENT_TRY(restore_read_index(&plan, names));
+    CLIENT_TRY(restore_select_in_place(&plan, names, false));
+    return run_plan(&plan, true);
+}
+
+int volume_restore_verb(struct offsite_command_context *o)
+{
+    const struct offsite_options *options = o->options;
+    struct restore_plan plan;
+    json_t *names = offsite_keep_json_until_exit(o, json_object());
+    if ((o->arg_count > 0) + (options->stream != NULL) + (options->secret != NULL) != 1) {
+        return cli_usage(o->work->call,
+                         "name services or volumes, or use one of --stream and --secret");
+    }
+    if (options->to != NULL && (o->arg_count != 1 || options->as != NULL)) {
+        return cli_usage(o->work->call,
+                         "--to needs one service or volume, and cannot be combined with --as");
+    }
+    CLIENT_TRY(restore_plan_init(o, &plan));
+    for (size_t i = 0; i < o->arg_count; i++) {
+        CLIENT_TRY(restore_resolve_argument(&plan, o->args[i], names));
+    }
+    CLIENT_TRY(restore_read_index(&plan, names));
+    if (o->arg_count == 0) {
+        return options->stream != NULL ? restore_stream(&plan) : restore_secret(&plan);
+    }
+    CLIENT_TRY(options->to != NULL   ? restore_select_other_service(&plan, names)
+               : options->as != NULL ? restore_select_new_volume(&plan, names)
+                                     : restore_select_in_place(&plan, names, true));
+    return run_plan(&plan, false);
+}
+
+/* ---- undo ------------------------------------------------------------------------------------ */
+
+/* Returns the kept data with the directory `argument`, or else the newest of its volumes. */
+static int find_kept_data(const struct restore_plan *plan, const char *argument,
+                          const json_t **ret_kept)
+{
+    json_t *names = offsite_keep_json_until_exit(plan->o, json_object());
+    JSON_IN_FOREACH (kept, json_object_get(plan->volumes, CLI_KEPT_VOLUMES)) {
+        if (cli_fleet_field_is(kept, "directory", argument)) {
+            *ret_kept = kept;
+            return CLIENT_OK;
+        }
+    }
+    CLIENT_TRY(restore_resolve_argument(plan, argument, names));
+    OFFSITE_FOREACH_KEY (at, names) {
+        const json_t *kept = cli_volume_find_kept(plan->volumes, json_object_iter_key(at));
+        *ret_kept =
+            client_number(kept, "group") > client_number(*ret_kept, "group") ? kept : *ret_kept;
+    }
+    return *ret_kept != NULL ? CLIENT_OK
+                             : client_next(client_fail(plan->o->client, CLIENT_FAILED,
+                                                       "%s has no kept data", argument),
+                                           "flotilla volume ls lists the kept data; flotilla "
+                                           "backups restore uses a backup instead");
+}
+
+static int add_kept_target(struct restore_plan *plan, const json_t *kept)
+{
+    struct tunnel_client *tunnel = NULL;
+    const char *name = client_text(kept, "name");
+    const json_t *volume = cli_volume_find(plan->volumes, name);
+    if (cli_fleet_field_is(volume, "state", "node_unreachable")) {
+        return client_fail(
+            plan->o->client, CLIENT_FAILED,
+            "the services of volume %s may still be running on %s, which is unreachable", name,
+            client_text(volume, "node"));
+    }
+    CLIENT_TRY(tunnel_client_open(
+        plan->o->client, cli_fleet_uint_field(kept, "node_id"), "volume",
+        bytes_of_str(offsite_sprintf(plan->o, "check %s", client_text(kept, "directory"))),
+        &tunnel));
+    tunnel_client_abort(tunnel);
+    offsite_print("Volume %s gets the data that it had until %s.", name,
+                  offsite_format_age(plan->o, client_text(kept, "made")));
+    (void)json_object_set_new(plan->targets, name, json_deep_copy(kept));
+    restore_add_services(plan, volume != NULL ? volume : kept);
+    return CLIENT_OK;
+}
+
+static int undo_restore(struct offsite_command_context *o)
+{
+    struct restore_plan plan;
+    const json_t *chosen = NULL;
+    CLIENT_TRY(restore_plan_init(o, &plan));
+    CLIENT_TRY(find_kept_data(&plan, o->args[0], &chosen));
+    JSON_IN_FOREACH (kept, json_object_get(plan.volumes, CLI_KEPT_VOLUMES)) {
+        CLIENT_TRY(client_number(kept, "group") == client_number(chosen, "group")
+                       ? add_kept_target(&plan, kept)
+                       : CLIENT_OK);
+    }
+    CLIENT_TRY(cli_confirm(o->work, "Stop the services, and bring this data back?"));
+    CLIENT_TRY(offsite_post_action_to_services(o, plan.services, "stop?paused"));
+    return switch_and_start(&plan, offsite_quiesce_volumes(o, plan.targets));
+}
+
+int volume_restore_undo(const struct cli_work *work)
+{
+    return offsite_run_without_repository(work, undo_restore);
+}

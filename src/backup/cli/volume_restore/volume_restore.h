@@ -1,0 +1,13 @@
+/* The verbs `flotilla backups restore`, `undo` and `get`, and `flotilla offsite restore-volume`.
+ * The functions return exit codes, as in offsite.h. */
+#ifndef VOLUME_RESTORE_VOLUME_RESTORE_H
+#define VOLUME_RESTORE_VOLUME_RESTORE_H
+
+#include "offsite/offsite.h"
+
+int volume_restore_released_command(struct offsite_command_context *o);
+int volume_restore_verb(struct offsite_command_context *o);
+int volume_restore_undo(const struct cli_work *work);
+int volume_restore_get(struct offsite_command_context *o);
+
+#endif

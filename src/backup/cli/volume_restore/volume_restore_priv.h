@@ -1,0 +1,44 @@
+/* The plan of a restore, which the files of this module build and carry out. */
+#ifndef VOLUME_RESTORE_VOLUME_RESTORE_PRIV_H
+#define VOLUME_RESTORE_VOLUME_RESTORE_PRIV_H
+
+#include "volume_restore/volume_restore.h"
+
+/* All fields last until the command ends. */
+struct restore_plan {
+    struct offsite_command_context *o;
+    const char *project; /* that of --project and --env; may be NULL */
+    json_t *volumes;     /* the response of CLI_VOLUMES */
+    json_t *index;       /* of the backup */
+    json_t *targets;     /* as for offsite_stage_volumes */
+    json_t *lost;        /* the ID of each unreachable node, by its name */
+    json_t *services;    /* as keys: the services to stop, and to start afterwards */
+};
+
+/* ---- restore_select.c ------------------------------------------------------------------------ */
+
+int restore_plan_init(struct offsite_command_context *o, struct restore_plan *plan);
+/* Returns the cluster-wide name of the volume `name` of the selected project. */
+const char *restore_qualify_volume(const struct restore_plan *plan, const char *name);
+/* Adds the volumes that `argument` names as keys to `names`. The argument is a service, a project,
+ * or a volume that exists or has kept data; any other word is taken for a volume too. */
+int restore_resolve_argument(const struct restore_plan *plan, const char *argument, json_t *names);
+/* Chooses the backup for these volumes, and reads its index into the plan. */
+int restore_read_index(struct restore_plan *plan, json_t *names);
+/* Returns the volume's part in that backup, or prints an error and returns NULL. */
+json_t *restore_find_part(const struct restore_plan *plan, const char *name);
+/* Add the targets for restoring the volumes `names` in place, for --to, and for --as. */
+int restore_select_in_place(struct restore_plan *plan, json_t *names, bool chooses_node);
+int restore_select_other_service(struct restore_plan *plan, json_t *names);
+int restore_select_new_volume(struct restore_plan *plan, json_t *names);
+/* True if the node of a volume, which may be NULL, is unreachable or was removed. */
+bool restore_is_lost(const json_t *volume);
+/* Adds the services of a volume, which may be NULL, that run or that a restore has stopped. */
+void restore_add_services(struct restore_plan *plan, const json_t *volume);
+
+/* ---- restore_state.c ------------------------------------------------------------------------- */
+
+int restore_secret(struct restore_plan *plan);
+int restore_stream(struct restore_plan *plan);
+
+#endif

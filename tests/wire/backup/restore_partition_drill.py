@@ -1,0 +1,39 @@
+#!/usr/bin/env python3
+"""A restore while the volume's machine is cut off but still running. `make check-backups` runs it.
+
+Usage: restore_partition_drill.py PROGRAM. Needs root.
+"""
+
+import json
+import pathlib
+import sys
+
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / "lib"))
+from machines import Machines, run, run_cases  # noqa: E402
+from offsite_rig import KEY, Site, deploy, expect, form_cluster, missing_requirement  # noqa: E402
+from rig import check, skip_all, wait_until  # noqa: E402
+
+
+def the_old_machine_must_be_off_and_stops_its_instance_when_it_returns() -> None:
+    with Machines(3, kind=Site) as machines:
+        first, _, third = machines.all
+        form_cluster(machines.all)
+        first.create_repository()
+        deploy(first, name="db", listen="none", volumes=["rows", "files"], run="exec sleep 7777")
+        first.flotilla("exec db -- sh -c 'echo saved >$VOLUME_ROWS/rows' && flotilla volume move rows files n3")
+        wait_until("the service runs on n3", lambda: "7777" in third.sh("ps ax"), 120, 0.2)
+        first.flotilla(f"offsite backup {KEY}")
+        run("ip", "link", "set", "v3", "nomaster")
+        wait_until("the volume is unreachable", lambda: "node_unreachable" in json.dumps(first.api("/v1/fleet/volumes")), 120, 0.2)
+        expect(first.flotilla(f"backups restore rows --key {KEY} --yes", 1), "may still be running on n3", "--old-machine-is-off")
+        expect(first.flotilla(f"backups restore rows --key {KEY} --old-machine-is-off"), "volume files: restored")
+        expect(first.flotilla("exec db -- sh -c 'cat $VOLUME_ROWS/rows'"), "saved")
+        check("7777" in third.sh("ps ax"), "the partition did not hide the removal")
+        run("ip", "link", "set", "v3", "master", "br0")
+        wait_until("the removed node stops its instance", lambda: "7777" not in third.sh("ps ax"), 60, 0.2)
+
+
+if __name__ == "__main__":
+    if missing_requirement():
+        skip_all(missing_requirement())
+    sys.exit(run_cases([the_old_machine_must_be_off_and_stops_its_instance_when_it_returns]))
