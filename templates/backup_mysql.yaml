@@ -3,7 +3,7 @@ backup:
   # The dump has all databases, users and roles. A user that the new server already has keeps its password.
   dump: |
     set -ef
-    {{>login_mysql.sh}}
+    {{>login_mysql.in}}
     names=$(sql -e "SELECT schema_name FROM information_schema.schemata WHERE schema_name
       NOT IN ('mysql', 'sys', 'information_schema', 'performance_schema') AND schema_name NOT LIKE '#%'")
     users=$([ "$user" != root ] || sql -e "SELECT CONCAT(QUOTE(user), IF(host = '', '', CONCAT('@', QUOTE(host))))
@@ -29,7 +29,7 @@ backup:
   # The tables are counted for "verify".
   restore: |
     set -e
-    {{>login_mysql.sh}}
+    {{>login_mysql.in}}
     for second in $(seq 300); do sql -h 127.0.0.1 -e 'SELECT 1' 2>&1 | grep -Eq 'ERROR 20(02|03|13)' || break; sleep 1; done
     rm -f /dev/shm/restored
     [ "$user" != root ] || sql -e 'SET GLOBAL max_allowed_packet = 1073741824'
@@ -38,7 +38,7 @@ backup:
     [ -s /dev/shm/restored ] || { echo "The dump is incomplete." >&2; exit 1; }
   verify: |
     set -ef
-    {{>login_mysql.sh}}
+    {{>login_mysql.in}}
     dumped=$(cat /dev/shm/restored) tables=0 rows=0
     counts=$(sql -e "SELECT CONCAT('SELECT COUNT(*) FROM \`', REPLACE(table_schema, '\`', '\`\`'), '\`.\`',
       REPLACE(table_name, '\`', '\`\`'), '\`;') FROM information_schema.tables WHERE table_type NOT LIKE '%VIEW'

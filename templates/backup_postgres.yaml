@@ -2,13 +2,13 @@ backup:
   covers: [.]
   # The dump has all databases and roles.
   dump: |
-{{?imported}}    {{>login_postgres.sh}}
+{{?imported}}    {{>login_postgres.in}}
 {{?keys}}    export PGHOST={{name}} PGPASSWORD="$POSTGRES_PASSWORD" # the primary
     exec pg_dumpall --clean --if-exists
   # A role that the new server already has keeps its password. The rows are counted for "verify".
   restore: |
     set -e
-{{?imported}}    {{>login_postgres.sh}}
+{{?imported}}    {{>login_postgres.in}}
     for second in $(seq 300); do pg_isready --quiet --host 127.0.0.1 && break; sleep 1; done
     rm -f /dev/shm/restored
     awk 'BEGIN { print "CREATE TEMP TABLE kept AS SELECT oid, rolpassword FROM pg_authid;" }
@@ -24,7 +24,7 @@ backup:
     [ -s /dev/shm/restored ] || { echo "The dump is incomplete." >&2; exit 1; }
   verify: |
     set -ef
-{{?imported}}    {{>login_postgres.sh}}
+{{?imported}}    {{>login_postgres.in}}
     dumped=$(cat /dev/shm/restored) rows=0
     for oid in $(psql -XAtc 'SELECT oid FROM pg_database WHERE datallowconn' postgres); do
       name=$(psql -XAtc "SELECT datname FROM pg_database WHERE oid = $oid" postgres)

@@ -1,13 +1,15 @@
 
 
 # "flotilla add" provides DATABASE_URL, which replaces the project's default database.
+import os
+
 if os.environ.get("DATABASE_URL", "").startswith(("postgres", "mysql")):
     import importlib.util
     import urllib.parse
 
     url = urllib.parse.urlsplit(os.environ["DATABASE_URL"])
     engine = "mysql" if url.scheme == "mysql" else "postgresql"
-    DATABASES = dict(getattr(project, "DATABASES", {}))
+    DATABASES = dict(globals().get("DATABASES", {}))
     own = DATABASES.get("default", {})
     if engine[:5] not in own.get("ENGINE", ""):
         own = {"ENGINE": f"django.db.backends.{engine}", "ATOMIC_REQUESTS": own.get("ATOMIC_REQUESTS", False)}

@@ -20,6 +20,7 @@ import crashes  # noqa: E402
 import database_images  # noqa: E402
 import images  # noqa: E402
 import machines  # noqa: E402
+import manual  # noqa: E402
 import rig  # noqa: E402
 from rig import check  # noqa: E402
 from secured_node import SecuredNode  # noqa: E402
@@ -36,8 +37,6 @@ class Site(SecuredNode):
         image = database_images.write(self.fleet.root / "images", program, layers=layers)
         lines = [f"    image: {image.reference}" if line.startswith("    image: ") else line for line in self.file.read_text().splitlines()]
         self.file.write_text("\n".join(lines).replace("{watch: off}", "{watch: off, healthy: 0s}") + "\n")
-        self.run("deploy")
-        self.run("deploy", "--env", "staging")
 
     def command(self, *args: str) -> list[str]:
         return ["env", f"--chdir={self.fleet.root}", f"XDG_CONFIG_HOME={self.fleet.root}/config", str(PROGRAM), *args]
@@ -75,6 +74,8 @@ def site_with(program: str, layers: Sequence[images.Layer] = ()) -> Iterator[Sit
     site.fleet.root.chmod(0o755)
     with site:
         site.add(program, layers)
+        site.run("deploy")
+        site.run("deploy", "--env", "staging")
         yield site
 
 
@@ -150,11 +151,12 @@ def imported_databases_are_dumped_with_their_own_users() -> None:
         "mariadb": ("/var/lib/mysql", {"environment": {"MARIADB_RANDOM_ROOT_PASSWORD": "1", "MYSQL_USER": "ann", "MYSQL_PASSWORD": "a b", "MYSQL_DATABASE": "d"}},
                     "mariadb -u ann '-pa b' -D d -Ne", "CREATE TABLE t AS SELECT 42", "SELECT * FROM t"),
         "redis": ("/data", {"command": ["redis-server", "--requirepass", "a b"]}, "xargs redis-cli <<END\n", "set t 42", "get t")}
-    services = {name: {"image": f"{name}:1", "volumes": [{"type": "volume", "source": name, "target": case[0]}], **case[1]} for name, case in cases.items()}
+    services: dict[str, dict[str, object]] = {
+        name: {"image": f"{name}:1", "volumes": [{"type": "volume", "source": name, "target": case[0]}], **case[1]} for name, case in cases.items()}
     site = Site(PROGRAM)
     site.fleet.root.chmod(0o755)
     with site:
-        site.run("import", "compose", "-", given=json.dumps({"name": "shop", "services": services}))
+        site.run("import", "compose", "-", given=json.dumps({"name": "shop", "services": services, "volumes": {name: {"name": f"shop_{name}"} for name in cases}}))
         file = site.fleet.root / "flotilla.yaml"
         file.write_text(database_images.replace_images(file.read_text(), site.fleet.root / "images"))
         site.run("deploy")
@@ -166,10 +168,26 @@ def imported_databases_are_dumped_with_their_own_users() -> None:
             check(site.shell("staging", name, f"{client} {quote}{read}{quote}") == b"42\n", f"the data of {name} differs")
 
 
+def the_guides_commands_migrate_to_another_major_version() -> None:
+    site = Site(PROGRAM)
+    site.fleet.root.chmod(0o755)
+    with site:
+        site.add("postgres")
+        site.run("deploy")
+        site.shell("production", "db", "psql -c 'CREATE TABLE t AS SELECT 42'")
+        site.run("backups", "schedule")
+        newer = database_images.write(site.fleet.root / "images", "postgres", "99")
+        site.file.write_text(site.file.read_text().replace(newer.reference.removesuffix("99"), newer.reference))
+        site.run("deploy", code=1)
+        for line in manual.blocks("docs/guides/databases.md", "Change the major version")[0].text.splitlines():
+            site.run(*line.split()[1:])
+        check(site.shell("production", "db", "echo $PG_MAJOR; psql -Atc 'TABLE t'") == b"99\n42\n", "the new server lacks the rows")
+
+
 if __name__ == "__main__":
     if os.geteuid() != 0 or not all(map(shutil.which, ["runc", "catatonit", "bsdtar", "nft", "busybox", "skopeo", "psql", "mariadb", "redis-cli"])):
         sys.exit(rig.skip_all("needs root, runc, catatonit, bsdtar, nft, busybox, skopeo, PostgreSQL, MariaDB and Redis"))
     sys.exit(machines.run_cases([postgres_loads_roles_databases_and_extensions_and_keeps_its_password,
                                  mariadb_loads_users_and_databases_and_keeps_its_password,
                                  redis_keeps_acknowledged_writes_and_a_loaded_dump_when_it_is_killed,
-                                 imported_databases_are_dumped_with_their_own_users]))
+                                 imported_databases_are_dumped_with_their_own_users, the_guides_commands_migrate_to_another_major_version]))
