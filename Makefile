@@ -24,7 +24,7 @@ DESTDIR ?=
 PREFIX ?= /usr/local
 MESON_BUILD = build/build.ninja
 
-.PHONY: all run test coverage test-firewalls test-shop instruction-baseline bench bench-general bench-raft bench-zookeeper bench-queue bench-queue-memory bench-logs bench-search bench-metrics bench-mixed bench-traces bench-fleet bench-containers bench-https nats-stories witness-nats witness-natscli bench-grpc bench-calls witness-grpc witness-logcli witness-jaeger witness-moving bench-registry bench-consul consul-stories bench-dns witness-dns witness-agent witness-login witness-logql witness-rules witness-otel witness-promql witness-oidc witness-oauth2-proxy bench-auth witness-dubbo bench-failover bench-delay bench-restart bench-restore bench-blocks bench-waiting bench-removals bench-groups bench-scale bench-stack witness sim sim-sanitized sim-mutants explore \
+.PHONY: all run test coverage test-firewalls test-shop instruction-baseline bench bench-general bench-raft bench-zookeeper bench-queue bench-queue-memory bench-logs bench-search bench-metrics bench-mixed bench-traces bench-fleet bench-containers bench-https nats-stories witness-nats witness-natscli bench-grpc bench-calls witness-grpc witness-logcli witness-jaeger witness-moving bench-registry bench-consul consul-stories bench-dns witness-dns witness-agent witness-login witness-logql witness-rules witness-otel witness-promql witness-oidc witness-oauth2-proxy bench-auth witness-dubbo bench-failover bench-delay bench-restart bench-restore bench-backup-cost bench-blocks bench-waiting bench-removals bench-groups bench-scale bench-stack witness sim sim-sanitized sim-mutants explore \
 	fuzz guard-property witness-spellings explore-mutants chaos chaos-gateway chaos-zookeeper chaos-registry chaos-queue chaos-logs chaos-fleet chaos-containers chaos-problems chaos-healthy chaos-mutants bench-checks deb static package-build check-released check-package check-package-wire check-cluster-up check-tunnel check-tutorial check-restore check-spring check-frameworks check-compose check-postgres-ha check-backups check-arm64 install clean format pages pictures bench-console gates check-fresh help
 
 all: $(MESON_BUILD)
@@ -135,6 +135,7 @@ Benchmarks:
   bench-registry        Measure Eureka heartbeats, lists, deltas and propagation with 10,000 instances
   bench-removals        Measure how large deletions, such as a million keys, delay writes
   bench-restart         Measure the start of a node with 256 MB, after a clean stop and after kill -9
+  bench-backup-cost     Measure what a backup adds to its repository, compared with restic (needs root)
   bench-restore         Measure a restore of 256 MB into three running nodes
   bench-scale           Measure idle cost, propagation and recovery with 3, 9 and 32 nodes (needs root)
   bench-search          Compare searches in GB=10 of logs with ripgrep (needs that much free memory)
@@ -493,6 +494,10 @@ bench-restart: $(MESON_BUILD)
 bench-restore: $(MESON_BUILD)
 	ninja -C build flotilla
 	python3 bench/restore.py build/flotilla
+
+bench-backup-cost: $(MESON_BUILD)
+	ninja -C build flotilla
+	python3 bench/backup_cost.py build/flotilla
 
 bench-blocks: $(MESON_BUILD)
 	ninja -C build flotilla bench/queue_load

@@ -20,6 +20,7 @@ from machines import Machines, run_cases  # noqa: E402
 from offsite_rig import KEY, Site, deploy, expect, missing_requirement  # noqa: E402
 from rig import check, skip_all, wait_until  # noqa: E402
 
+TODAY = datetime.date.today()
 # Every transaction keeps the sum of the accounts at 0.
 BANK = """import os, random, sqlite3
 os.chdir(os.environ["VOLUME_BANK"])
@@ -33,6 +34,7 @@ while not os.path.exists("/var/lib/calm"):
     for db in databases:
         with db:
             db.executemany("update accounts set balance = balance + ? where id = ?", [(n, random.randrange(5000)) for n in (7, -7)])
+open("calm", "w").close()
 os.execlp("sleep", "sleep", "9999")
 """
 RESTIC = """#!/usr/bin/python3 -S
@@ -92,7 +94,7 @@ class FakeRepository:
         (site.lib / "home/backup.key").write_text(json.dumps({"repository": "/unused", "password": "x", "schedule": "0 3 * * *", "keep": 2}))
 
     def back_up(self, day: int = 1, flags: str = "", expected: int = 0) -> str:
-        (self.home / "time").write_text(f"{datetime.date.today() + datetime.timedelta(day)}T12:00:00Z")
+        (self.home / "time").write_text(f"{TODAY + datetime.timedelta(day)}T12:00:00Z")
         return str(self.site.sh(f'PATH="$PWD/fake:$PATH" flotilla offsite backup {KEY} {flags}', expected))
 
     def snapshots(self) -> list[dict[str, Any]]:
@@ -123,8 +125,9 @@ def a_restore_brings_back_dumps_files_and_busy_sqlite_databases() -> None:
         output = site.flotilla(f"offsite init {KEY} /var/lib/repository && flotilla offsite backup {KEY}")
         expect(output, "the dump replaces the SQLite database at db")
         check("not safe" not in output, output)
-        check(in_volume(site, "bank", "find . -printf '%U\\n' -ignore_readdir_race | sort -u | wc -l") == "1\n", "a journal has another owner")
         site.sh("touch /var/lib/calm")
+        wait_until("the writes have ended", lambda: "calm" in in_volume(site, "bank", "ls"), 60, 0.1)
+        check(in_volume(site, "bank", "find . -printf '%U\\n' | sort -u | wc -l") == "1\n", "a journal has another owner")
         fill(site, "shop", "rm -r media db key")
         site.flotilla(f"offsite restore-volume {KEY} shop odd bank")
 
@@ -145,15 +148,17 @@ def only_what_a_dump_evidently_replaces_is_left_out() -> None:
         services: dict[str, tuple[Mapping[str, object], str]] = {
             "dumped": (dump, postgres), "bare": ({}, postgres), "skipped": ({"skip": True}, postgres), "plain": ({}, "echo UPLOAD >a"),
             "covered": ({**dump, "covers": "data"}, "mkdir data; echo LIVE >data/table; echo UPLOAD >data2"),
+            "corrupt": ({}, "echo UPLOAD >a; echo x >db-wal; printf 'SQLite format 3\\0%4080s' LIVE >db"),
             "two": ({**dump, "dump": "echo sqlite3"}, "sqlite3 a 'create table LIVE(n)'; sqlite3 b 'create table UPLOAD(n)'")}
         for name, (backup, files) in services.items():
             serve(site, name, backup)
             fill(site, name, files)
-        expect(repository.back_up(), "volume skipped: left out", "volume bare: the PostgreSQL database at . needs backup.dump")
-        for name, has_live_files in ("dumped", False), ("covered", False), ("bare", True), ("two", True), ("plain", False):
+        expect(repository.back_up(), "volume skipped: left out", "volume bare: the PostgreSQL database at . was copied as it is")
+        for name, has_live_files in ("dumped", False), ("covered", False), ("bare", True), ("two", True), ("corrupt", True), ("plain", False):
             part = repository.newest_part(name)
             archive = (repository.home / part.get("files", part)["snapshot"]).read_bytes()
-            check(b"UPLOAD" in archive and (b"LIVE" in archive) == has_live_files and part["consistent"] == (name != "bare"), f"{name}: {part}")
+            check(b"UPLOAD" in archive and (b"LIVE" in archive) == has_live_files, f"{name}: {part}")
+            check(part["consistent"] == (name not in ("bare", "corrupt")), f"{name}: {part}")
         niceness, oom_score = map(int, (repository.home / "priority").read_text().split())
         check(niceness > os.nice(0) and oom_score == 1000, f"restic ran with the niceness {niceness} and the OOM score {oom_score}")
 

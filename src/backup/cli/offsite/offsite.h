@@ -292,8 +292,6 @@ int offsite_fetch_path(struct offsite_command_context *o, const char *label, con
                        const char *path, int to);
 /* Returns the part with a volume's files: `part`, or the one beside its dump, or NULL. */
 const json_t *offsite_files_of(const json_t *part);
-/* Returns an array with the paths of the SQLite databases among those files, or NULL. */
-const json_t *offsite_sqlite_files_of(const json_t *part);
 /* Returns the part from which a restore creates the new directory, or NULL for an empty one. */
 const json_t *offsite_files_before_load(const json_t *part);
 /* Adds the remaining files of `part` to that directory, after the dump's loader has stopped. */

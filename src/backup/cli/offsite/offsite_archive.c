@@ -16,6 +16,7 @@
 #include "volume/volume_live.h"
 
 #include <errno.h>
+#include <poll.h>
 #include <stdio.h>
 #include <sys/socket.h>
 
@@ -199,22 +200,44 @@ static int open_volume_tunnel(struct offsite_command_context *o, uint32_t node, 
                               ret_tunnel);
 }
 
-/* Returns NULL if the node or its spawner is from a version without volume_copy_live. */
-static struct tunnel_client *request_live_copy(struct offsite_command_context *o, uint32_t node,
-                                               const char *directory, const char *request)
+/* True if the node lacks the actions of volume_live.h. The request names no directory, so every
+ * node rejects it. */
+static bool is_older_node(struct offsite_command_context *o, uint32_t node)
 {
-    struct tunnel_client *tunnel = NULL;
+    const struct bytes rejection = BYTES_LITERAL("expected backup, restore or check");
+    const char *target = offsite_sprintf(o, "/v1/fleet/tunnels/%u/volume", node);
+    struct http_reply reply;
+    struct err_note note = {{0}};
+    if (client_try(o->client, HTTP1_METHOD_POST, bytes_of_str(target), BYTES_LITERAL("copy"),
+                   &reply, &note) != ERR_OK) {
+        return false;
+    }
+    const bool is_older = reply.body.len > 0 && memmem(reply.body.data, reply.body.len,
+                                                       rejection.data, rejection.len) != NULL;
+    http_reply_done(&reply);
+    return is_older;
+}
+
+/* Sets `*ret_tunnel` to NULL if the node or its spawner is from an older version. Such a spawner
+ * ends the tunnel without any output. */
+static int request_live_copy(struct offsite_command_context *o, uint32_t node,
+                             const char *directory, const char *request,
+                             struct tunnel_client **ret_tunnel)
+{
+    const struct timespec timeout = {.tv_sec = (time_t)o->options->idle_timeout_s};
     uint8_t first = 0;
-    if (open_volume_tunnel(o, node, "copy", directory, &tunnel) != CLIENT_OK) {
-        return NULL;
+    if (open_volume_tunnel(o, node, "copy", directory, ret_tunnel) != CLIENT_OK) {
+        return is_older_node(o, node) ? CLIENT_OK : CLIENT_FAILED;
     }
-    const int fd = tunnel_client_fd(tunnel);
-    if (file_write_fd(fd, bytes_of_str(request)) == ERR_OK && shutdown(fd, SHUT_WR) == 0 &&
-        recv(fd, &first, 1, MSG_PEEK) == 1) {
-        return tunnel;
+    struct pollfd input = {.fd = tunnel_client_fd(*ret_tunnel), .events = POLLIN};
+    if (file_write_fd(input.fd, bytes_of_str(request)) != ERR_OK ||
+        shutdown(input.fd, SHUT_WR) != 0 ||
+        (ppoll(&input, 1, timeout.tv_sec > 0 ? &timeout : NULL, NULL) != 0 &&
+         recv(input.fd, &first, 1, MSG_PEEK) == 0)) {
+        (void)tunnel_client_finish(*ret_tunnel);
+        *ret_tunnel = NULL;
     }
-    (void)tunnel_client_finish(tunnel);
-    return NULL;
+    return CLIENT_OK;
 }
 
 int offsite_store_files(struct offsite_command_context *o, const char *label, const json_t *volume,
@@ -223,7 +246,8 @@ int offsite_store_files(struct offsite_command_context *o, const char *label, co
     const uint32_t node = cli_fleet_uint_field(volume, "node_id");
     const char *directory = client_text(volume, "directory");
     struct archive_relay r = {{relay_archive}, store_member, o, label, .part = part};
-    struct tunnel_client *tunnel = request_live_copy(o, node, directory, request);
+    struct tunnel_client *tunnel = NULL;
+    CLIENT_TRY(request_live_copy(o, node, directory, request, &tunnel));
     if (tunnel != NULL) {
         (void)json_object_update_new(part,
                                      json_pack("{s:[],s:[],s:[]}", "sqlite", "unsafe", "left_out"));
@@ -337,11 +361,6 @@ const json_t *offsite_files_of(const json_t *part)
     return cli_fleet_field_is_truthy(part, "service") ? json_object_get(part, "files") : part;
 }
 
-const json_t *offsite_sqlite_files_of(const json_t *part)
-{
-    return json_object_get(offsite_files_of(part), "sqlite");
-}
-
 const json_t *offsite_files_before_load(const json_t *part)
 {
     const json_t *files = offsite_files_of(part);
@@ -359,10 +378,13 @@ int offsite_add_files_after_load(struct offsite_command_context *o, const char *
     /* If the dump's database is unknown, any file that the loader has written may belong to it. */
     const bool replaces = json_array_size(json_object_get(files, "left_out")) > 0;
     if (open_volume_tunnel(o, node, replaces ? "merge" : "fill", directory, &tunnel) != CLIENT_OK) {
-        return client_fail(o->client, CLIENT_FAILED,
-                           "%s: cannot add the files beside the dump; if the node runs an older "
-                           "version, upgrade it or choose another node",
-                           label);
+        return !is_older_node(o, node)
+                   ? CLIENT_FAILED
+                   : client_fail(o->client, CLIENT_OK,
+                                 "warning: %s: only the dump is restored, because the node runs an "
+                                 "older version. To restore the volume's other files too, upgrade "
+                                 "the node and restore this backup again",
+                                 label);
     }
     const int code = offsite_fetch_part(o, label, files, tunnel_client_fd(tunnel));
     const int merged = tunnel_client_finish(tunnel);

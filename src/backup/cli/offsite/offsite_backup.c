@@ -291,7 +291,7 @@ static void report_stored_volume(struct backup_run *run, const json_t *volume, j
     }
     JSON_IN_FOREACH (database, json_object_get(files, "unsafe")) {
         if (json_is_false(json_object_get(part, "consistent"))) {
-            offsite_print("%s: the %s database at %s needs backup.dump", label,
+            offsite_print("%s: the %s database at %s was copied as it is; add backup.dump", label,
                           client_text(database, "system"), client_text(database, "path"));
         }
     }

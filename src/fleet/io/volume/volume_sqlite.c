@@ -26,7 +26,6 @@
 enum {
     LOCK_WAIT_MS = 10 * 1000,
     COPY_TIMEOUT_S = 1800,
-    SPARED_BYTES = 256 * 1024 * 1024, /* disk space that a copy leaves to the services */
     NOBODY = 65534
 };
 
@@ -49,8 +48,10 @@ static uint64_t journal_bytes(int parent, const char *name)
 /* Copies the file without a lock, and returns true if the database was at rest meanwhile. Such a
  * copy keeps every byte, which matters for an uploaded file. Otherwise the attempt has filled the
  * page cache, which shortens the time for which SQLite then holds its lock. */
-static bool copy_if_idle(const struct volume_tree_entry *entry, int from, int to)
+static bool copy_if_idle(const struct volume_tree_entry *entry, const char *target, int to)
 {
+    const int from =
+        unlink(target) == 0 ? openat(entry->parent, entry->name, VOLUME_FILE_FLAGS) : -1;
     struct stat before;
     struct stat after;
     struct stat copy;
@@ -61,8 +62,11 @@ static bool copy_if_idle(const struct volume_tree_entry *entry, int from, int to
     off_t at = 0;
     while (at < entry->status.st_size && sendfile(to, from, &at, VOLUME_CHUNK_BYTES) > 0) {
     }
-    return was_idle && at == before.st_size && journal_bytes(entry->parent, entry->name) == 0 &&
-           fstat(from, &after) == 0 && volume_compare_times(before.st_ctim, after.st_ctim) == 0;
+    const bool is_copied =
+        was_idle && at == before.st_size && journal_bytes(entry->parent, entry->name) == 0 &&
+        fstat(from, &after) == 0 && volume_compare_times(before.st_ctim, after.st_ctim) == 0;
+    volume_close_fd(from);
+    return is_copied;
 }
 
 /* For a file of root, the process has root's ID only in the file system, and no capabilities. */
@@ -121,8 +125,9 @@ static bool copy_with_sqlite(const struct volume_tree_entry *entry, const char *
     return is_copied && is_finished;
 }
 
-static bool copy_in_child(const struct volume_tree_entry *entry, const char *target)
+static bool copy_in_child(const struct volume_tree_entry *entry, const char *target, int to)
 {
+    (void)to; /* SQLite opens the file by its name */
     (void)signal(SIGCHLD, SIG_DFL);
     const pid_t pid = fork();
     if (pid == 0) {
@@ -135,26 +140,32 @@ static bool has_space_for_copy(const struct volume_tree_entry *entry)
 {
     struct statvfs disk;
     return fstatvfs(entry->parent, &disk) == 0 &&
-           disk.f_bavail * disk.f_frsize >= (uint64_t)entry->status.st_size + SPARED_BYTES +
+           disk.f_bavail * disk.f_frsize >= (uint64_t)entry->status.st_size + VOLUME_SPARED_BYTES +
                                                 journal_bytes(entry->parent, entry->name);
+}
+
+/* Returns a new file with the result of `copy`, or -1. `copy` first removes the file's name, so
+ * that a killed process leaves nothing behind. */
+static int copy_to_temporary_file(const char *volume_path, const struct volume_tree_entry *entry,
+                                  bool (*copy)(const struct volume_tree_entry *entry,
+                                               const char *target, int to))
+{
+    char target[PATH_MAX];
+    (void)snprintf(target, sizeof(target), "%s/sqlite-XXXXXX", volume_path);
+    const int to = mkostemp(target, O_CLOEXEC);
+    if (to < 0 || (copy(entry, target, to) && lseek(to, 0, SEEK_SET) == 0)) {
+        return to;
+    }
+    (void)unlink(target);
+    volume_close_fd(to);
+    return -1;
 }
 
 int volume_copy_sqlite(const char *volume_path, const struct volume_tree_entry *entry)
 {
-    char target[PATH_MAX];
-    (void)snprintf(target, sizeof(target), "%s/sqlite-XXXXXX", volume_path);
-    const int from = openat(entry->parent, entry->name, VOLUME_FILE_FLAGS);
-    const int to = from >= 0 && has_space_for_copy(entry) ? mkostemp(target, O_CLOEXEC) : -1;
-    const bool is_copied = to >= 0 &&
-                           (copy_if_idle(entry, from, to) ||
-                            (ftruncate(to, 0) == 0 && copy_in_child(entry, target))) &&
-                           lseek(to, 0, SEEK_SET) == 0;
-    volume_close_fd(from);
-    if (to >= 0) {
-        (void)unlink(target);
+    if (!has_space_for_copy(entry)) {
+        return -1;
     }
-    if (!is_copied) {
-        volume_close_fd(to);
-    }
-    return is_copied ? to : -1;
+    const int copy = copy_to_temporary_file(volume_path, entry, copy_if_idle);
+    return copy >= 0 ? copy : copy_to_temporary_file(volume_path, entry, copy_in_child);
 }
