@@ -17,10 +17,10 @@ from machines import Machines, run_cases  # noqa: E402
 from offsite_rig import KEY, Site, deploy, expect, missing_requirement  # noqa: E402
 from rig import check, skip_all, wait_until  # noqa: E402
 
-WORKER = {"listen": "none", "run": "exec sleep 9999"}
-DATABASE = {**WORKER, "name": "db", "project": "shop", "isolated": True, "volumes": ["rows", "files"], "offer": "service to blog",
-            "needs": "register:shop-primary",
-            "backup": {"dump": 'cat "$VOLUME_ROWS/rows"', "restore": 'cat >"$VOLUME_ROWS/rows"', "covers": "."}}
+WORKER: dict[str, object] = {"listen": "none", "run": "exec sleep 9999"}
+DATABASE: dict[str, object] = {**WORKER, "name": "db", "project": "shop", "isolated": True, "volumes": ["rows", "files"], "offer": "service to blog",
+                               "needs": "register:shop-primary",
+                               "backup": {"dump": 'cat "$VOLUME_ROWS/rows"', "restore": 'cat >"$VOLUME_ROWS/rows"', "covers": "."}}
 # Like the official images, the server first runs on a Unix socket, where it passes probes and loses what it is given.
 ENTRYPOINT = """if [ ! -e /data/initialized ]; then
   touch /data/answers
@@ -101,7 +101,7 @@ def a_removed_volume_comes_back_until_it_is_purged() -> None:
 
 def a_killed_restore_is_run_again_and_starts_the_service() -> None:
     site = shop()
-    deploy(site, **{**DATABASE, "backup": {"dump": "true", "restore": 'cat >"$VOLUME_ROWS/rows"; until [ -e "$VOLUME_ROWS/go" ]; do sleep 0.1; done'}})
+    deploy(site, **(DATABASE | {"backup": {"dump": "true", "restore": 'cat >"$VOLUME_ROWS/rows"; until [ -e "$VOLUME_ROWS/go" ]; do sleep 0.1; done'}}))
     write(site, "newer")
     restore_in_background(site, "shop/db")
     run_in(site, "/restoring-db", "test -s $VOLUME_ROWS/rows")
@@ -119,7 +119,7 @@ def a_killed_restore_is_run_again_and_starts_the_service() -> None:
 def a_backup_is_restored_beside_the_original() -> None:
     site = shop()
     write(site, "newer")
-    deploy(site, **{**DATABASE, "project": "shop-staging", "environment": "staging", "needs": [], "offer": []})
+    deploy(site, **(DATABASE | {"project": "shop-staging", "environment": "staging", "needs": [], "offer": []}))
     instance = site.flotilla("exec shop/db -- printenv INSTANCE")
     expect(backups(site, "restore shop/db --to shop-staging/db"), "passwords of the original")
     check(read(site, "shop-staging/db") == ["saved", "saved"], read(site, "shop-staging/db"))
@@ -160,8 +160,8 @@ def a_stream_or_a_secret_is_restored_alone() -> None:
 
 def a_restore_says_why_the_service_does_not_start() -> None:
     site = shop()
-    deploy(site, **{**WORKER, "name": "fragile", "volumes": "fragile", "health": {"ready": {"run": 'test ! -e "$VOLUME_FRAGILE/broken"'}},
-                    "run": 'test ! -e "$VOLUME_FRAGILE/broken" && exec sleep 9999'})
+    deploy(site, **(WORKER | {"name": "fragile", "volumes": "fragile", "health": {"ready": {"run": 'test ! -e "$VOLUME_FRAGILE/broken"'}},
+                             "run": 'test ! -e "$VOLUME_FRAGILE/broken" && exec sleep 9999'}))
     site.sh("mkdir bad && touch bad/broken && tar -C bad -cf bad.tar . && flotilla volume restore fragile bad.tar && flotilla backups undo fragile")
     expect(site.flotilla("backups undo fragile", 1), "fragile does not become ready", "exit 1", "flotilla backups undo fragile")
 
@@ -170,7 +170,7 @@ def a_renamed_volume_or_project_does_not_start_empty_without_a_warning() -> None
     site = shop()
 
     def deploy_wiki(project: str, *volumes: str) -> str:
-        file = {**WORKER, "name": "pages", "project": project, "volumes": volumes, "rollout": {"healthy": "0s", "watch": "0s"}}
+        file = WORKER | {"name": "pages", "project": project, "volumes": volumes, "rollout": {"healthy": "0s", "watch": "0s"}}
         (site.lib / "home/wiki.json").write_text(json.dumps(file))
         return str(site.flotilla("deploy wiki.json"))
 
