@@ -612,6 +612,7 @@ check-compose: $(MESON_BUILD)
 check-backups: $(MESON_BUILD) check-postgres-ha
 	ninja -C build flotilla
 	python3 tests/wire/backup/databases_test.py build/flotilla
+	python3 tests/chaos/backup_drill.py build/flotilla
 	python3 tests/wire/backup/restore_partition_drill.py build/flotilla
 
 check-postgres-ha: $(MESON_BUILD)
