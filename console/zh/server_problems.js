@@ -41,6 +41,8 @@ export const summary = {
   'Volume {0:text} has no recent backup': '数据卷 {0} 没有近期备份',
   'The backup of volume {0:text} may be inconsistent': '数据卷 {0} 的备份可能不一致',
   'Volume {0:text} has no second copy': '数据卷 {0} 没有第二份副本',
+  'The backup of volume {0:text} has failed its verification': '数据卷 {0} 的备份未通过验证',
+  'The backups of volume {0:text} cannot be verified': '数据卷 {0} 的备份无法验证',
   'Backups of volume {0:text} expire early': '数据卷 {0} 的备份提前过期',
   'The nightly backup of {0:text} is overdue': '{0} 的每晚备份已逾期',
   'Notifications of the {0:term} {1:text} are not delivered': '{0} {1} 的通知未送达',
@@ -140,6 +142,8 @@ export const cause = {
   'The loss of one disk would lose its data (last backup: {0:term}).': '一块磁盘损坏就会导致其数据丢失（上次备份：{0}）。',
   'Its files changed while they were copied, so a database may not start from them.': '文件在复制期间发生了变化，数据库可能无法从这些文件启动。',
   'The volume and its last backup are both on {0:text}.': '数据卷及其最近的备份都在 {0} 上。',
+  'Backup {0:text} may not restore: {1:text}': '备份 {0} 可能无法恢复：{1}',
+  'No verification was possible for three days: {0:text}': '已有三天无法验证：{0}',
   '{0:text} is short of disk space, so its older backups were deleted.': '{0} 的磁盘空间不足，较早的备份已被删除。',
   'flotilla-backup.service has not succeeded for {0:term}.': 'flotilla-backup.service 已有 {0} 没有成功。',
   'Affected rules: {0}. Their alerts do not resolve while their series are missing. The cause: {1:reason}.':
@@ -220,6 +224,8 @@ export const step = {
   'Run "flotilla backups now", or set "backup.skip" in the service file.': '运行“flotilla backups now”，或在服务文件中设置 backup.skip。',
   'Set "backup.dump" or "backup.prepare" in the service file.': '在服务文件中设置 backup.dump 或 backup.prepare。',
   'Run "flotilla backups now" while another node is reachable.': '在其他节点可达时运行“flotilla backups now”。',
+  'Fix the cause, and run "flotilla backups now" and "flotilla backups verify".': '排除原因后，运行 flotilla backups now 和 flotilla backups verify。',
+  'Fix the cause, and run "flotilla backups verify".': '排除原因后，运行 flotilla backups verify。',
   'Free disk space on that node, keep fewer backups, or schedule off-site backups.': '释放该节点的磁盘空间、减少保留的备份数量，或启用异地备份。',
   'Run "journalctl -u flotilla-backup" on that machine, fix the cause, and run "systemctl start flotilla-backup".':
     '在该机器上运行“journalctl -u flotilla-backup”，排除故障后运行“systemctl start flotilla-backup”。',

@@ -31,6 +31,11 @@ export const status = {
     '已驱逐：节点磁盘仅剩 {0} {1}，该实例占用 {2}，其中 {3} 在数据卷中，会保留。请释放磁盘空间，或减少写入',
   'killed: the services of this node have used up their {0} MiB of memory, and this instance uses {1} MiB without a limit. Use less memory, or set limit.memory to reserve it':
     '已终止：本节点的服务已用尽 {0} MiB 内存，该实例未设上限且占用 {1} MiB。请减少内存占用，或设置 limit.memory 预留内存',
+  'the node cannot run a service without a network: start its server as root': '该节点无法运行没有网络的服务：请以 root 身份启动其服务端',
+  'the node cannot make its files read-only for the service, which requires Linux 5.12 and mount namespaces':
+    '该节点无法将其文件对该服务设为只读，这需要 Linux 5.12 和挂载命名空间',
+  'the node cannot create a network namespace: {0:reason}': '该节点无法创建网络命名空间：{0}',
+  'not enough disk space: {0} MiB are needed, and the node can spare {1} MiB': '磁盘空间不足：需要 {0} MiB，该节点只能提供 {1} MiB',
   'limit.files is {0}, but this node\'s hard limit of open files is {1}: lower limit.files, or raise the server\'s limit (LimitNOFILE= or ulimit -Hn) and restart the server':
     'limit.files 为 {0}，但本节点打开文件数的硬上限为 {1}：请调低 limit.files，或调高服务器的上限（LimitNOFILE= 或 ulimit -Hn）后重启服务器',
   'cannot set the cgroup limits: {0:text}': '无法设置 cgroup 限制：{0}',

@@ -6,5 +6,6 @@ modules = [
   'cli/state_backup',
   'cli/offsite',
   'cli/volume_restore',
+  'cli/backup_verify',
   'cli/backups_cli',
 ]

@@ -1,6 +1,7 @@
 /* Defines the `flotilla backups` commands. */
 #include "backups_cli/backups_cli.h"
 
+#include "backup_verify/backup_verify.h"
 #include "cli_common/cli_project.h"
 #include "volume_restore/volume_restore.h"
 
@@ -17,7 +18,7 @@ VERB(run_list, backups_list)
 VERB(run_now, offsite_back_up_to_location)
 VERB(run_schedule, offsite_set_schedule)
 
-VERB(run_verify, offsite_verify_backup)
+VERB(run_verify, backup_verify_volumes)
 
 VERB(run_restore, volume_restore_verb)
 
@@ -55,9 +56,9 @@ static const struct flag FLAGS_SCHEDULE[] = {
     {"logs", FLAG_SWITCH, NULL, "Include logs, metrics and traces", AT(logs)},
     FLAGS_VERB};
 
-static const struct flag FLAGS_VERIFY[] = {FLAG_BACKUP, FLAGS_VERB};
-
 #define FLAG_PROJECT CLI_FLAG_PROJECT(offsite_options, "Project that the services and volumes belong to")
+static const struct flag FLAGS_VERIFY[] = {FLAG_PROJECT, FLAG_BACKUP, FLAG_WAIT, FLAGS_VERB};
+
 static const struct flag FLAGS_RESTORE[] = {
     {"node", FLAG_TEXT, "NODE", "Restore on this node (default: the volume's node, or another one if that is lost)", AT(node)},
     {"old-machine-is-off", FLAG_SWITCH, NULL, "Confirm that the machine of the volume's lost node is turned off", AT(old_machine_is_off)},
@@ -92,9 +93,11 @@ static const struct cli_command COMMANDS[] = {
      "  flotilla backups unschedule\n",
      FLAGS_OF(FLAGS_UNSCHEDULE), CLI_PRIVILEGED_ACTION(offsite_unschedule, 0, 0)},
 
-    {"backups verify", "", "Download and verify a backup", "",
-     "  flotilla backups verify\n",
-     FLAGS_OF(FLAGS_VERIFY), VERB_ACTION(run_verify, 0, 0)},
+    {"backups verify", "[SERVICE|VOLUME...]", "Check that the newest backups can be restored",
+     "A dump is loaded into a scratch copy of its service, which has no network. SQLite databases get an\n"
+     "integrity check, and other files a checksum check. The exit code is 1 unless all volumes pass.\n",
+     "  flotilla backups verify\n  flotilla backups verify db\n",
+     FLAGS_OF(FLAGS_VERIFY), VERB_ACTION(run_verify, 0, FLAGS_ANY_COUNT)},
 
     {"backups restore", "[SERVICE|VOLUME...]", "Restore services, volumes, a stream or a secret from a backup",
      "A service stands for all its volumes. The command stops the services, replaces their data, and ends\n"

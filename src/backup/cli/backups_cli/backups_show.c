@@ -43,7 +43,15 @@ static int print_status(const struct cli_work *work, json_t *status, json_t *vol
         return CLIENT_OK;
     }
     (void)putchar('\n');
-    return cli_print_columns(work, COLUMNS, COUNT_OF(COLUMNS), volumes);
+    CLIENT_TRY(cli_print_columns(work, COLUMNS, COUNT_OF(COLUMNS), volumes));
+    JSON_IN_FOREACH (volume, volumes) {
+        const json_t *last = json_object_get(json_object_get(volume, "backup"), "verification");
+        if (cli_fleet_field_is_truthy(last, "detail")) {
+            offsite_print("Verification of %s: %s", client_text(volume, "name"),
+                          client_text(last, "detail"));
+        }
+    }
+    return CLIENT_OK;
 }
 
 int backups_show_status(const struct cli_work *work)
@@ -67,13 +75,26 @@ int backups_show_status(const struct cli_work *work)
     return code;
 }
 
-static const char *volumes_of(struct offsite_command_context *o, const json_t *backup)
+static bool is_verified(const json_t *marks, const json_t *backup, const char *volume)
+{
+    JSON_IN_FOREACH (mark, marks) {
+        if (cli_fleet_field_is(backup, "short_id", offsite_tag_value(mark, "backup:")) &&
+            strcmp(offsite_tag_value(mark, "volume:"), volume) == 0) {
+            return true;
+        }
+    }
+    return false;
+}
+
+static const char *volumes_of(struct offsite_command_context *o, const json_t *backup,
+                              const json_t *marks)
 {
     const char *names = "";
     JSON_IN_FOREACH (tag, json_object_get(backup, "tags")) {
         if (bytes_has_prefix(json_in_text(tag), BYTES_LITERAL(OFFSITE_VOLUME_TAG))) {
-            names = offsite_sprintf(o, "%s, %s", names,
-                                    json_string_value(tag) + strlen(OFFSITE_VOLUME_TAG));
+            const char *name = json_string_value(tag) + strlen(OFFSITE_VOLUME_TAG);
+            names = offsite_sprintf(o, "%s, %s%s", names, name,
+                                    is_verified(marks, backup, name) ? " (verified)" : "");
         }
     }
     return names[0] != '\0' ? names + 2 : "-";
@@ -82,14 +103,16 @@ static const char *volumes_of(struct offsite_command_context *o, const json_t *b
 static int add_backups_of_repository(struct offsite_command_context *o, void *grid)
 {
     json_t *backups = NULL;
+    json_t *marks = NULL;
     CLIENT_TRY(offsite_list_snapshots_by_tag(o, OFFSITE_TAG, &backups));
+    CLIENT_TRY(offsite_list_snapshots_by_tag(o, OFFSITE_MARK_TAG, &marks));
     JSON_IN_FOREACH (backup, backups) {
         grid_cell(grid, "%s", client_text(backup, "short_id"));
         grid_cell(grid, "%s", offsite_format_age(o, client_text(backup, "time")));
         grid_cell(grid, "%s", offsite_has_tag(backup, "incomplete") ? "incomplete" : "complete");
         grid_cell(grid, "%s", offsite_is_cluster_location(o) ? offsite_where(o) : "off-site");
         grid_cell(grid, "%s", offsite_cluster_of(backup));
-        grid_cell(grid, "%s", volumes_of(o, backup));
+        grid_cell(grid, "%s", volumes_of(o, backup, marks));
     }
     return CLIENT_OK;
 }

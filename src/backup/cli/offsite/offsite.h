@@ -41,6 +41,7 @@
 #define OFFSITE_SECRETS          "/v1/fleet/secrets/"
 #define OFFSITE_TAG              "flotilla"
 #define OFFSITE_PART_TAG         "flotilla-part"
+#define OFFSITE_MARK_TAG         "flotilla-verified"
 #define OFFSITE_SCHEDULE_DEFAULT "0 3 * * *"
 #define OFFSITE_PART_PATH        "/data"
 /* Main snapshots are ordered by the number after this tag, because a clock may have been wrong. */
@@ -219,7 +220,8 @@ int offsite_back_up_to_location(struct offsite_command_context *o);
 void offsite_record_backup(struct offsite_command_context *o, const json_t *index, const char *id);
 /* `result` is "passed", "failed" or "not_verified". `detail` says why, and may be "". */
 void offsite_record_verification(struct offsite_command_context *o, const char *volume,
-                                 const char *id, const char *result, const char *detail);
+                                 const char *time, const char *id, const char *result,
+                                 const char *detail);
 
 /* ---- offsite_restic.c ------------------------------------------------------------------------ */
 

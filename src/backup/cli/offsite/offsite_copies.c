@@ -500,9 +500,10 @@ void offsite_record_backup(struct offsite_command_context *o, const json_t *inde
 }
 
 void offsite_record_verification(struct offsite_command_context *o, const char *volume,
-                                 const char *id, const char *result, const char *detail)
+                                 const char *time, const char *id, const char *result,
+                                 const char *detail)
 {
     put_record(o, "verification", volume,
-               json_pack("{s:s,s:s,s:s,s:o*}", "time", offsite_format_current_time(o), "id", id,
-                         "result", result, "detail", json_string(detail)));
+               json_pack("{s:s,s:s,s:s,s:o*}", "time", time, "id", id, "result", result, "detail",
+                         json_string(detail)));
 }

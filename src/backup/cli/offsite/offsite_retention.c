@@ -19,7 +19,6 @@
 
 #include <unistd.h>
 
-#define MARK_TAG "flotilla-verified"
 /* How long a backup is kept for a dump that has shrunk, or for a volume that is gone. */
 #define HOLD_MS (30ULL * 24 * 3600 * 1000)
 /* A part that no backup names may belong to a backup in progress until it is this old. */
@@ -45,8 +44,8 @@ struct period_count {
 int offsite_mark_verified(struct offsite_command_context *o, const json_t *index,
                           const char *volume)
 {
-    const char *tags = offsite_sprintf(o, MARK_TAG ",volume:%s,backup:%.*s", volume, OFFSITE_ID_LEN,
-                                       client_text(index, "id"));
+    const char *tags = offsite_sprintf(o, OFFSITE_MARK_TAG ",volume:%s,backup:%.*s", volume,
+                                       OFFSITE_ID_LEN, client_text(index, "id"));
     const char *path = offsite_sprintf(o, "%s/verified", o->dir);
     const char *id = NULL;
     (void)unlink(path);
@@ -83,7 +82,7 @@ static int hold_verified_backups(struct retention *r)
 {
     json_t *seen = offsite_keep_json_until_exit(r->o, json_object());
     json_t *marks = NULL;
-    CLIENT_TRY(offsite_list_snapshots_by_tag(r->o, MARK_TAG, &marks));
+    CLIENT_TRY(offsite_list_snapshots_by_tag(r->o, OFFSITE_MARK_TAG, &marks));
     JSON_IN_FOREACH (backup, r->backups) {
         for (size_t i = 0; i < json_array_size(marks) && is_own(r, backup); i++) {
             json_t *mark = json_array_get(marks, i);

@@ -85,6 +85,16 @@ int restore_resolve_argument(const struct restore_plan *plan, const char *argume
     return CLIENT_OK;
 }
 
+int volume_restore_resolve_arguments(struct offsite_command_context *o, json_t *names)
+{
+    struct restore_plan plan;
+    CLIENT_TRY(restore_plan_init(o, &plan));
+    for (size_t i = 0; i < o->arg_count; i++) {
+        CLIENT_TRY(restore_resolve_argument(&plan, o->args[i], names));
+    }
+    return CLIENT_OK;
+}
+
 int restore_read_index(struct restore_plan *plan, json_t *names)
 {
     json_t *status = NULL;

@@ -4,6 +4,7 @@
  * proposal whose outcome is lost is therefore repaired by a later tick. */
 #include "backup_scheduler/backup_scheduler.h"
 
+#include "backup_scheduler/backup_drill_priv.h"
 #include "backup_scheduler/backup_logs_priv.h"
 #include "backup_scheduler/backup_sessions_priv.h"
 #include "backup_scheduler/backup_temp.h"
@@ -49,6 +50,7 @@ struct backup_scheduler {
     struct problem_source problems;
     struct backup_log_archive_server logs;
     struct backup_sessions sessions;
+    struct backup_drill drill;
     clk_ns survey_due;
     uint32_t unprotected_hash; /* see struct backup_volume_survey */
     clk_ns first_copy_due;     /* 0 if no volume is waiting for an extra backup */
@@ -102,7 +104,7 @@ static void finish_shutdown_if_idle(struct controller *controller)
 {
     const struct backup_scheduler *s = (struct backup_scheduler *)controller;
     if (s->is_closing && s->phase != BACKUP_RUNNING && !s->logs.is_running &&
-        s->sessions.count == 0) {
+        s->sessions.count == 0 && !s->drill.is_running) {
         controller_end(controller);
     }
 }
@@ -338,6 +340,7 @@ static void on_tick(struct loop_timer *timer)
         (void)err; /* the next tick tries again */
     }
     buf_done(&s->command);
+    backup_drill_tick(&s->drill);
 }
 
 /* ---- problems -------------------------------------------------------------------------------- */
@@ -387,6 +390,7 @@ static enum err collect_problems(struct problem_source *source, struct problem_l
     const struct backup_scheduler *s = CONTAINER_OF(source, struct backup_scheduler, problems);
     if (node_level(s->controller.node) >= LEVEL_FIFTH) {
         TRY(node_peek(s->controller.edge, 0, find_unprotected_volumes, found));
+        TRY(node_peek(s->controller.edge, 0, backup_drill_find_problems, found));
     }
     return node_peek(s->controller.edge, 0, find_failed_or_overdue_backup, found);
 }
@@ -400,6 +404,8 @@ static void open_scheduler(struct controller *controller)
     problem_source_register(controller->node, &s->problems);
     backup_logs_init(&s->logs, controller, finish_shutdown_if_idle);
     tunnel_handler_add(s->cfg.tunnels, &s->logs.handler);
+    s->drill = (struct backup_drill){
+        .controller = controller, .cfg = &s->cfg, .on_idle = finish_shutdown_if_idle};
     backup_sessions_open(&s->sessions, controller, &s->cfg, finish_shutdown_if_idle);
     loop_timer_after(controller->loop, &s->timer, TICK, on_tick);
 }
@@ -412,6 +418,7 @@ static void close_scheduler(struct controller *controller)
     problem_source_remove(controller->node, &s->problems);
     tunnel_handler_remove(s->cfg.tunnels, &s->logs.handler);
     backup_sessions_close(&s->sessions);
+    backup_drill_cancel(&s->drill);
     if (s->phase == BACKUP_RUNNING) {
         capture_kill(&s->child);
     }

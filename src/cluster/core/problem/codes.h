@@ -369,6 +369,14 @@
       "Backups of volume {part} expire early",                                                     \
       "{where} is short of disk space, so its older backups were deleted.",                        \
       "Free disk space on that node, keep fewer backups, or schedule off-site backups.")           \
+    X(PROBLEM_BACKUP_VERIFICATION_FAILED, "backup_verification_failed", CLUSTER, CRITICAL, 0, 0,   \
+      "The backup of volume {part} has failed its verification",                                   \
+      "Backup {backup} may not restore: {detail}",                                                 \
+      "Fix the cause, and run \"flotilla backups now\" and \"flotilla backups verify\".")          \
+    X(PROBLEM_BACKUP_NOT_VERIFIED, "backup_not_verified", CLUSTER, WARNING, 0, 0,                  \
+      "The backups of volume {part} cannot be verified",                                           \
+      "No verification was possible for three days: {detail}",                                     \
+      "Fix the cause, and run \"flotilla backups verify\".")                                       \
     X(PROBLEM_LOCAL_BACKUP_OVERDUE, "local_backup_overdue", NODE, WARNING, 2, IS_LOCAL,            \
       "The nightly backup of {subject} is overdue",                                                \
       "flotilla-backup.service has not succeeded for {age_ms}.",                                   \

@@ -1,0 +1,201 @@
+/* Chooses the backups to verify, and records the results. See backup_verify.h. */
+#include "backup_verify/backup_verify.h"
+
+#include "backup_verify/backup_verify_priv.h"
+#include "file/file.h"
+#include "fleet_cli/cli_volume.h"
+#include "json_in/json_in.h"
+#include "volume_restore/volume_restore.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <sys/file.h>
+#include <sys/mman.h>
+#include <unistd.h>
+
+enum {
+    ERRORS_READ_MAX = 16 * 1024 /* of the end of what a check has printed */
+};
+
+struct verification {
+    struct offsite_command_context o; /* has the repository of this volume's backup */
+    const json_t *volume;
+    const char *name;
+    const char *id;
+    json_t *index;
+};
+
+static bool is_backup_listed(struct verification *v)
+{
+    json_t *backups = NULL;
+    (void)offsite_list_snapshots_by_tag(&v->o, OFFSITE_TAG, &backups);
+    JSON_IN_FOREACH (backup, backups) {
+        if (strncmp(client_text(backup, "id"), v->id, OFFSITE_ID_LEN) == 0) {
+            return true;
+        }
+    }
+    return false;
+}
+
+static enum verification_result check_backup(struct verification *v)
+{
+    struct offsite_command_context *o = &v->o;
+    if (offsite_read_backup_index(o, v->id, &v->index) != CLIENT_OK) {
+        return VERIFICATION_FAILED;
+    }
+    const json_t *part = json_object_get(json_object_get(v->index, "volumes"), v->name);
+    if (part == NULL) {
+        (void)client_fail(o->client, CLIENT_FAILED, "backup %s does not have this volume", v->id);
+        return VERIFICATION_NOT_VERIFIED;
+    }
+    offsite_print("volume %s: verifying backup %s from %s", v->name, v->id,
+                  offsite_format_age(o, client_text(part, "time")));
+    const json_t *files = offsite_files_of(part);
+    const enum verification_result result =
+        files != NULL ? backup_verify_files(o, files) : VERIFICATION_PASSED;
+    if (files == part || result == VERIFICATION_FAILED) {
+        return result;
+    }
+    const enum verification_result of_dump = backup_verify_dump(o, v->volume, part);
+    return of_dump > result ? of_dump : result;
+}
+
+static enum verification_result choose_and_check_backup(struct verification *v)
+{
+    if (offsite_select_backup(&v->o, v->o.cluster_id, &v->name, 1, &v->id) != CLIENT_OK) {
+        return VERIFICATION_NOT_VERIFIED;
+    }
+    const enum verification_result result = check_backup(v);
+    /* The repository may have become unreachable, or the backup may have expired meanwhile. */
+    return result == VERIFICATION_FAILED && !is_backup_listed(v) ? VERIFICATION_NOT_VERIFIED
+                                                                 : result;
+}
+
+/* Prints the end of the file `errors`, and returns the line that best explains a failure: the first
+ * one that has the word "error", or else the first one. */
+static const char *print_errors(struct offsite_command_context *o, int errors)
+{
+    char *text = offsite_alloc(o, ERRORS_READ_MAX + 1);
+    const off_t size = lseek(errors, 0, SEEK_END);
+    const ssize_t len =
+        pread(errors, text, ERRORS_READ_MAX, size > ERRORS_READ_MAX ? size - ERRORS_READ_MAX : 0);
+    const char *reason = "";
+    text[len > 0 ? len : 0] = '\0';
+    for (char *line = NULL; (line = strsep(&text, "\n")) != NULL;) {
+        const char *own = strstr(line, "backups verify: ");
+        text_hide_controls((uint8_t *)line, strlen(line));
+        line += own != NULL ? (size_t)(own - line) + strlen("backups verify: ") : 0;
+        if (line[0] == '\0' || strncmp(line, "warning: ", strlen("warning: ")) == 0) {
+            continue;
+        }
+        offsite_print("  %s", line);
+        if (reason[0] == '\0' || (!strcasestr(reason, "error") && strcasestr(line, "error"))) {
+            reason = line;
+        }
+    }
+    return reason;
+}
+
+/* A mark takes a lock in the repository, which would keep a backup from deleting old ones. */
+static int mark_between_backups(struct verification *v)
+{
+    const int lock = open(client_text(v->o.node, "lock_file"), O_RDONLY | O_CLOEXEC);
+    (void)flock(lock, LOCK_EX);
+    const int code = offsite_mark_verified(&v->o, v->index, v->name);
+    if (lock >= 0) {
+        (void)close(lock);
+    }
+    return code;
+}
+
+/* Runs the checks with standard error in a file, from which the recorded reason is taken. */
+static enum verification_result verify_capturing_errors(struct verification *v,
+                                                        const char **ret_reason)
+{
+    const int errors = memfd_create("errors", MFD_CLOEXEC);
+    const int saved = fcntl(STDERR_FILENO, F_DUPFD_CLOEXEC, 0);
+    enum verification_result result = VERIFICATION_NOT_VERIFIED;
+    if (saved < 0 || dup2(errors, STDERR_FILENO) < 0) {
+        *ret_reason = strerrordesc_np(errno);
+    } else {
+        result = choose_and_check_backup(v);
+        (void)dup2(saved, STDERR_FILENO);
+        *ret_reason = result != VERIFICATION_PASSED ? print_errors(&v->o, errors) : "";
+    }
+    (void)close(saved);
+    (void)close(errors);
+    return result;
+}
+
+static int verify_volume(struct offsite_command_context *o, const json_t *volume)
+{
+    static const char *const RECORDED[] = {"passed", "not_verified", "failed"};
+    static const char *const PRINTED[] = {"passed", "not verified: ", "failed: "};
+    struct verification v = {.o = *o,
+                             .volume = volume,
+                             .name = client_text(volume, "name"),
+                             .id = client_text(json_object_get(volume, "backup"), "id")};
+    const char *reason = "";
+    const enum verification_result result = verify_capturing_errors(&v, &reason);
+    const int code = result == VERIFICATION_PASSED ? mark_between_backups(&v) : CLIENT_FAILED;
+    offsite_print("volume %s: %s%s", v.name, PRINTED[result], reason);
+    const json_t *last = json_object_get(json_object_get(volume, "backup"), "verification");
+    const bool is_skipped = result == VERIFICATION_NOT_VERIFIED;
+    /* Only a newer backup that passes ends the alert. A backup without a mark is tried again. */
+    if (o->options->backup == NULL && o->options->cluster == NULL &&
+        (result != VERIFICATION_PASSED || code == CLIENT_OK) &&
+        !(is_skipped && cli_fleet_field_is(last, "result", "failed"))) {
+        const char *time = is_skipped && cli_fleet_field_is(last, "result", RECORDED[result])
+                               ? client_text(last, "time")
+                               : offsite_format_current_time(o);
+        offsite_record_verification(o, v.name, time, v.id, RECORDED[result], reason);
+    }
+    return code;
+}
+
+static void add_volumes_with_backups(const json_t *volumes, json_t *names)
+{
+    JSON_IN_FOREACH (volume, volumes) {
+        const json_t *backup = json_object_get(volume, "backup");
+        if (cli_fleet_field_is_truthy(backup, "id") &&
+            !cli_fleet_field_is(backup, "state", "skipped") &&
+            !cli_fleet_field_is_truthy(volume, "detached")) {
+            (void)json_object_set(names, client_text(volume, "name"), json_true());
+        }
+    }
+}
+
+int backup_verify_volumes(struct offsite_command_context *o)
+{
+    json_t *names = offsite_keep_json_until_exit(o, json_object());
+    json_t *status = NULL;
+    json_t *listing = NULL;
+    size_t failures = 0;
+    if (o->arg_count == 0 && (o->options->project != NULL || o->options->env != NULL)) {
+        return cli_usage(o->work->call, "--project and --env require a service or a volume");
+    }
+    CLIENT_TRY(offsite_api_get_json(o, OFFSITE_STATUS, &status));
+    CLIENT_TRY(offsite_api_get_json(o, CLI_VOLUMES, &listing));
+    CLIENT_TRY(volume_restore_resolve_arguments(o, names));
+    o->cluster_id = client_text(status, "cluster_id");
+    if (o->arg_count == 0) {
+        add_volumes_with_backups(json_object_get(listing, "volumes"), names);
+        add_volumes_with_backups(json_object_get(listing, CLI_ANONYMOUS_VOLUMES), names);
+    }
+    if (json_object_size(names) == 0) {
+        return client_next(client_fail(o->client, CLIENT_FAILED, "no volume has a backup"),
+                           "flotilla backups now takes one");
+    }
+    for (void *at = json_object_iter(names); at != NULL; at = json_object_iter_next(names, at)) {
+        const char *name = json_object_iter_key(at);
+        const json_t *volume = cli_volume_find(listing, name);
+        const int code =
+            volume != NULL ? verify_volume(o, volume)
+                           : client_fail(o->client, CLIENT_FAILED,
+                                         "%s is neither a volume nor a service with volumes", name);
+        failures += code != CLIENT_OK;
+    }
+    return failures == 0 ? CLIENT_OK
+                         : client_fail(o->client, CLIENT_FAILED, "%zu of %zu volumes did not pass",
+                                       failures, json_object_size(names));
+}
