@@ -153,6 +153,7 @@
       connect_address: $MEMBER:5432
       data_dir: $PGDATA
       pgpass: /tmp/pgpass
+      basebackup: {checkpoint: fast}
       authentication: {superuser: {username: app}, replication: {username: app}}
       parameters: {unix_socket_directories: /tmp}
       pg_hba: [local all all trust, host all all all scram-sha-256, host replication app all scram-sha-256]
