@@ -110,7 +110,8 @@ def a_corrupt_sqlite_file_fails_and_the_backup_that_passed_is_kept() -> None:
 
 def run_story(cases: list[Callable[[], str | None]]) -> int:
     with story:
-        return int(skip_all(missing_requirement()) if missing_requirement() else run_cases(cases))
+        code = int(skip_all(missing_requirement()) if missing_requirement() else run_cases(cases))
+    return code
 
 
 if __name__ == "__main__":

@@ -120,11 +120,11 @@ static int set_limits(struct scratch_copy *s)
     }
     const uint64_t given = client_number(json_object_get(service, "limit"), "memory");
     const uint64_t journal = min_u64(max_u64(data / MIB, JOURNAL_MIN_MIB), JOURNAL_MAX_MIB);
+    const uint64_t disk_mib = data / MIB + journal;
     json_t *limit = section_of(s->loader.file, "limit");
     s->memory = given != 0 ? given : memory;
     (void)json_object_del(limit, "cpu");
-    (void)json_object_set_new(limit, "disk",
-                              json_sprintf("%lluMiB", (unsigned long long)(data / MIB + journal)));
+    (void)json_object_set_new(limit, "disk", json_sprintf("%lluMiB", (unsigned long long)disk_mib));
     return CLIENT_OK;
 }
 
