@@ -90,7 +90,7 @@
     # The temporary copies that restore or verify a backup run without Patroni.
     if [ -z "$CONSUL_ADDR" ] || [ "${SERVICE#restoring-}" != "$SERVICE" ]; then
       [ -d pgdata ] || initialize
-      exec postgres -h 127.0.0.1 -k /tmp
+      exec postgres -h 0.0.0.0 -k /tmp
     fi
 
     # This key holds ID:NODE. ID is the system identifier of the group's database, and the scope of Patroni's keys.
