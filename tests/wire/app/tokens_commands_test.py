@@ -32,13 +32,13 @@ TITLE = "\x1b]0;title\x07\x9b2J"  # a terminal would obey this
 
 # These start a server, use local files or local sockets, or prove the cluster secret.
 WITHOUT_TOKEN = {"cluster up", "cluster upgrade", "cluster replace", "cluster remove", "cluster inspect", "cluster configure",
-                 "dev", "dev cut", "dev heal", "install", "server", "upgrade", "version", "init", "doctor", "invite", "join", "secret new",
+                 "dev", "dev cut", "dev heal", "install", "server", "upgrade", "version", "init", "add", "doctor", "invite", "join", "secret new",
                  "secret init", "secret rotate", "access init", "snapshot inspect", "recover", "wal dump", "consul agent", "consul validate",
                  "import compose", "consul version", "zookeeper", "nats-server", "help", "completion bash", "completion zsh", "completion fish",
                  "completion next", "snapshot verify", "offsite init", "offsite list", "offsite verify", "offsite restore",
                  "context ls", "context use", "context add", "context rm", "context import"}
-# context_test.py runs this one.
-WITH_CONTEXT = {"context export"}
+# context_test.py and connect_test.py run these.
+WITH_CONTEXT = {"context export", "connect"}
 # These and the verbs of `backups` need a restic repository. offsite_test.py has one, in a cluster that requires tokens.
 WITH_REPOSITORY = {"offsite backup", "offsite schedule", "offsite unschedule", "offsite status"}
 
