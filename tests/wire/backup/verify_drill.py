@@ -50,6 +50,13 @@ def a_damaged_repository_fails() -> None:
     expect(verify(site, "notes", 1), "volume notes: failed")
 
 
+def a_dump_that_takes_long_to_load_passes() -> None:
+    site = sites[0]
+    deploy(site, name="large", listen="none", volumes=["large"], run="exec sleep 9999", backup={"dump": "echo row", "restore": "cat; sleep 25"})
+    back_up(site)
+    expect(verify(site, "large", 0), "volume large: passed")
+
+
 def a_killed_verification_leaves_nothing_and_raises_no_problem() -> None:
     site = sites[0]
     deploy(site, name="slow", listen="none", volumes=["slow"], run="exec sleep 9999",
@@ -76,5 +83,5 @@ def a_node_without_disk_space_does_not_start_the_copy() -> None:
 if __name__ == "__main__":
     sys.exit(run_story([a_container_of_an_isolated_environment_is_verified, lack_of_space_means_not_verified,
                         a_corrupt_sqlite_file_fails_and_the_backup_that_passed_is_kept, the_cluster_verifies_the_next_backup_after_a_failure,
-                        a_damaged_repository_fails, a_killed_verification_leaves_nothing_and_raises_no_problem,
+                        a_damaged_repository_fails, a_dump_that_takes_long_to_load_passes, a_killed_verification_leaves_nothing_and_raises_no_problem,
                         a_node_without_disk_space_does_not_start_the_copy]))

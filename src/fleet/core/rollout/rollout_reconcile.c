@@ -192,7 +192,9 @@ static uint32_t count_instances_ready_long_enough(const struct group_reconciliat
     const struct rollout_instance_group *group = k->group;
     clk_ms settle_ms =
         k->is_urgent ? 0 : rollout_ns_to_ms(group->release->manifest->rollout.healthy);
-    if (k->counts[SERVER_STALE] == 0 && !group->is_canary) {
+    /* A scratch copy is removed when its rollout ends, so it needs all of rollout.healthy. */
+    if (k->counts[SERVER_STALE] == 0 && !group->is_canary &&
+        !group->release->manifest->backup.scratch) {
         settle_ms = min_u64(settle_ms, SETTLE_ALONE_MS);
     }
     uint32_t settled = 0;
