@@ -18,9 +18,14 @@ backup:
         *) printf '%s;\n' "CREATE ROLE IF NOT EXISTS $one" ;;
       esac
     done
+    # A view whose table or column is gone would fail the whole dump.
+    broken=$(sql -e "SELECT CONCAT('--ignore-table=', table_schema, '.', table_name) FROM information_schema.views v
+      WHERE table_schema NOT IN ('mysql', 'sys') AND NOT EXISTS (SELECT 1 FROM information_schema.columns c
+      WHERE BINARY c.table_schema = v.table_schema AND BINARY c.table_name = v.table_name)")
+    for one in $broken; do echo "warning: the view ${one#*=} is invalid, and is left out" >&2; done
     [ -z "$names" ] || $(command -v mariadb-dump || printf 'mysqldump\n--loose-set-gtid-purged=OFF') -u "$user" \
       --single-transaction --routines --events --hex-blob --no-tablespaces --max-allowed-packet=1G \
-      --default-character-set=utf8mb4 --add-drop-database --databases $names
+      --default-character-set=utf8mb4 --add-drop-database $broken --databases $names
     for one in $users; do
       text=$(sql -e "SHOW GRANTS FOR $one")
       printf '%s\n' "$text" | sed -E "s/ IDENTIFIED (BY PASSWORD '[^']*'|VIA .*'|VIA [a-z_]+)//; s/\$/;/"
@@ -30,7 +35,9 @@ backup:
   restore: |
     set -e
     {{>login_mysql.in}}
-    for second in $(seq 300); do sql -h 127.0.0.1 -e 'SELECT 1' 2>&1 | grep -Eq 'ERROR 20(02|03|13)' || break; sleep 1; done
+    for second in $(seq 300); do
+      case $(sql -h 127.0.0.1 -e 'SELECT 1' 2>&1) in *'ERROR 200'[23]* | *'ERROR 2013'*) sleep 1 ;; *) break ;; esac
+    done
     rm -f /dev/shm/restored
     [ "$user" != root ] || sql -e 'SET GLOBAL max_allowed_packet = 1073741824'
     awk '/^CREATE TABLE `/ { tables++ } /^-- The dump is complete/ { print tables + 0 >"/dev/shm/restored" } { print }' |

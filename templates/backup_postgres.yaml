@@ -14,6 +14,7 @@ backup:
     awk 'BEGIN { print "CREATE TEMP TABLE kept AS SELECT oid, rolpassword FROM pg_authid;" }
       copying { copying = $0 != "\\."; rows += copying; print; next }
       /^COPY .* FROM stdin;$/ { copying = 1 }
+      /^REFRESH MATERIALIZED VIEW / { print "RESET search_path;" }
       !connected && /^DROP ROLE / { next }
       !connected && /^CREATE ROLE / { $0 = "DO $do$BEGIN " $0 " EXCEPTION WHEN duplicate_object THEN END$do$;" }
       /^\\connect / && !connected++ {
@@ -25,6 +26,7 @@ backup:
   verify: |
     set -ef
 {{?imported}}    {{>login_postgres.in}}
+    export PGOPTIONS='-c statement_timeout=0'
     dumped=$(cat /dev/shm/restored) rows=0
     for oid in $(psql -XAtc 'SELECT oid FROM pg_database WHERE datallowconn' postgres); do
       name=$(psql -XAtc "SELECT datname FROM pg_database WHERE oid = $oid" postgres)

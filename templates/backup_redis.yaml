@@ -13,19 +13,20 @@ backup:
     {{login}}
     own() { {{program}}-cli{{options}} "$@"; }
     other() { env -u REDISCLI_AUTH {{program}}-cli -p 16390 "$@"; }
-    await() { until "$1" info | grep -q "$2"; do kill -0 "$server"; sleep 0.2; done; }
+    has() { [ "$("$1" info | grep -Ec "$2")" != 0 ]; }
+    await() { until has "$1" "$2"; do kill -0 "$server"; sleep 0.2; done; }
     cd "$(mktemp -d)"; cat >dump.rdb
     docker-entrypoint.sh {{program}}-server --bind 127.0.0.1 --port 16390 --dir "$PWD" --save '' --databases 1024 \
       --repl-diskless-sync-delay 0 --loglevel warning >&2 &
     server=$!; trap 'kill "$server"; rm -r "$PWD"' EXIT
     await other '^loading:0' 2>/dev/null
     await own '^loading:0'
-    own replicaof 127.0.0.1 16390 | grep -q OK
+    [ "$(own replicaof 127.0.0.1 16390)" = OK ]
     await own '^master_link_status:up'
-    own replicaof no one | grep -q OK
-    while own info | grep -Eq '^(aof_rewrite_(in_progress|scheduled)|rdb_bgsave_in_progress):1'; do sleep 0.2; done
-    own info | grep -q '^aof_last_bgrewrite_status:ok'
-    own save | grep -q OK
+    [ "$(own replicaof no one)" = OK ]
+    while has own '^(aof_rewrite_(in_progress|scheduled)|rdb_bgsave_in_progress):1'; do sleep 0.2; done
+    has own '^aof_last_bgrewrite_status:ok'
+    [ "$(own save)" = OK ]
     other info keyspace | awk -F '[=,]' '{ keys += $2 - $4 } END { print keys + 0 }' >/dev/shm/restored
   verify: |
     set -e
