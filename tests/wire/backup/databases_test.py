@@ -50,6 +50,8 @@ class Site(SecuredNode):
     def copy_to_staging(self, service: str = "db") -> None:
         """Also checks that `verify` passes only after the whole dump is loaded."""
         backup: dict[str, Any] = json.loads(self.run("deploy", "--check", "--json"))["services"][service]["backup"]
+        for key in ("dump", "restore"):  # as Flotilla runs them
+            backup[key] = "set -o pipefail\n" + backup[key]
         dump = self.shell("production", service, backup["dump"])
         self.shell("staging", service, backup["restore"], dump[:dump.rfind(b"\n", 0, len(dump) * 3 // 4) + 1], succeeds=False)
         self.shell("staging", service, backup["verify"], succeeds=False)
@@ -87,6 +89,7 @@ def postgres_loads_roles_databases_and_extensions_and_keeps_its_password() -> No
             return site.shell(env, "web", 'psql -XAtq -v ON_ERROR_STOP=1 "$DATABASE_URL"', "\n".join(statements).encode())
 
         sql("production", "INSERT INTO orders VALUES (2); CREATE ROLE \"Ann B\" LOGIN PASSWORD 'ann'; GRANT reports TO \"Ann B\";",
+            "CREATE FUNCTION total() RETURNS bigint LANGUAGE sql AS 'SELECT sum(n) FROM orders'; CREATE MATERIALIZED VIEW totals AS SELECT total();",
             'CREATE DATABASE "second one" OWNER "Ann B";', r'\c "second one"',
             r"CREATE EXTENSION citext; CREATE TABLE notes AS SELECT unnest(ARRAY['CREATE ROLE x;', '\.', 'é'])::citext AS note;")
         check(sql("staging", "SELECT sum(n) FROM orders") == b"1\n", "staging has production's rows")
@@ -105,6 +108,9 @@ def postgres_loads_roles_databases_and_extensions_and_keeps_its_password() -> No
         check("the image is PostgreSQL 99" in output and "flotilla volume rm shop-db-data" in output, output)
         check(site.shell("production", "db", "head -n 3 $PGDATA/postmaster.pid") == before, "the server was restarted")
         site.run("deploy", "--upgrade-database")
+        for release in ((), ("1",)):
+            output = site.run("rollback", "shop/db", *release, code=1)
+            check("has the data of PostgreSQL 99" in output, output)
 
 
 def mariadb_loads_users_and_databases_and_keeps_its_password() -> None:
@@ -114,6 +120,7 @@ def mariadb_loads_users_and_databases_and_keeps_its_password() -> None:
             return site.shell(env, "web", f'mariadb --no-defaults -N -h "$DB_HOST" -P "$DB_PORT" {login} app', text.encode())
 
         sql("production", "INSERT INTO orders VALUES (2); CREATE VIEW total AS SELECT sum(n) FROM orders; CREATE PROCEDURE p() SELECT 7;")
+        sql("production", "CREATE TABLE gone (n int); CREATE VIEW `broken one` AS SELECT n FROM gone; DROP TABLE gone;")
         site.shell("production", "db", "MYSQL_PWD=$MYSQL_ROOT_PASSWORD mariadb", b"""
             CREATE DATABASE `second one`; CREATE TABLE `second one`.notes AS SELECT 0x00ff0a AS note; CREATE ROLE readers;
             GRANT SELECT ON `second one`.notes TO readers; CREATE USER ann IDENTIFIED BY 'ann'; GRANT readers TO ann;

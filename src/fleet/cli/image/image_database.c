@@ -85,9 +85,32 @@ static int reject_version(const struct image *image, const char *running, const 
                        service, volume, service, volume);
 }
 
-int image_check_database_version(const struct image *image, const char *digest, const char *volume)
+/* Sets `*ret_server` to the database of the cluster's image with the configuration `digest`, or to
+ * NULL for another program. Returns false if the image is not available. */
+static bool identify_stored_server(const struct client *client, const char *digest,
+                                   char dest[VERSION_TEXT_MAX],
+                                   const struct database_server **ret_server)
 {
     char target[sizeof("/v1/fleet/images/") + IMAGE_DIGEST_MAX];
+    struct http_reply reply = {.status = 0};
+    struct err_note note = {{0}};
+    struct image_config config;
+    struct arena arena;
+    (void)snprintf(target, sizeof(target), "/v1/fleet/images/%s", digest);
+    arena_init(&arena, 4096, IMAGE_CONFIG_ARENA_BYTES);
+    const bool is_available =
+        client_try(client, HTTP1_METHOD_GET, bytes_of_str(target), bytes_of(NULL, 0), &reply,
+                   &note) == ERR_OK &&
+        reply.status == 200 &&
+        image_config_parse(buf_bytes(&reply.body), &arena, &config, &note) == ERR_OK;
+    *ret_server = is_available ? identify_server(&config, dest) : NULL;
+    arena_done(&arena);
+    http_reply_done(&reply);
+    return is_available;
+}
+
+int image_check_database_version(const struct image *image, const char *digest, const char *volume)
+{
     char wanted[VERSION_TEXT_MAX];
     char running[VERSION_TEXT_MAX];
     const struct database_server *server = identify_server(&image->config, wanted);
@@ -95,26 +118,36 @@ int image_check_database_version(const struct image *image, const char *digest, 
         (server->is_cache && volume == NULL)) {
         return CLIENT_OK;
     }
-    const struct client *client = image->request.client;
-    struct http_reply reply = {.status = 0};
-    struct err_note note = {{0}};
-    struct image_config config;
-    struct arena arena;
-    (void)snprintf(target, sizeof(target), "/v1/fleet/images/%s", digest);
-    arena_init(&arena, 4096, IMAGE_CONFIG_ARENA_BYTES);
-    int code = CLIENT_OK;
-    if (client_try(client, HTTP1_METHOD_GET, bytes_of_str(target), bytes_of(NULL, 0), &reply,
-                   &note) != ERR_OK ||
-        reply.status != 200 ||
-        image_config_parse(buf_bytes(&reply.body), &arena, &config, &note) != ERR_OK) {
-        (void)client_fail(client, CLIENT_OK,
-                          "warning: the running image is not available, so it is unknown whether "
-                          "it is also %s",
-                          wanted);
-    } else if (identify_server(&config, running) != NULL && strcmp(running, wanted) != 0) {
-        code = reject_version(image, running, wanted, volume);
+    if (!identify_stored_server(image->request.client, digest, running, &server)) {
+        return client_fail(image->request.client, CLIENT_OK,
+                           "warning: the running image is not available, so it is unknown whether "
+                           "it is also %s",
+                           wanted);
     }
-    arena_done(&arena);
-    http_reply_done(&reply);
-    return code;
+    return server != NULL && strcmp(running, wanted) != 0
+               ? reject_version(image, running, wanted, volume)
+               : CLIENT_OK;
+}
+
+int image_check_database_rollback(const struct client *client, const char *running_digest,
+                                  const char *wanted_digest)
+{
+    char wanted[VERSION_TEXT_MAX];
+    char running[VERSION_TEXT_MAX];
+    const struct database_server *before = NULL;
+    const struct database_server *after = NULL;
+    (void)identify_stored_server(client, running_digest, running, &before);
+    if (before != NULL) {
+        (void)identify_stored_server(client, wanted_digest, wanted, &after);
+    }
+    if (after == NULL || strcmp(running, wanted) == 0) {
+        return CLIENT_OK;
+    }
+    (void)client_fail(client, CLIENT_FAILED,
+                      "nothing was rolled back, because the earlier release is %s, and the service "
+                      "has the data of %s",
+                      wanted, running);
+    return client_next(CLIENT_FAILED,
+                       "to go back, name the earlier version in \"image\" and run flotilla deploy, "
+                       "which explains the ways to migrate");
 }
