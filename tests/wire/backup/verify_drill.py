@@ -57,6 +57,21 @@ def a_dump_that_takes_long_to_load_passes() -> None:
     expect(verify(site, "large", 0), "volume large: passed")
 
 
+def a_failed_stage_of_a_pipeline_fails_as_in_a_restore() -> None:
+    site = sites[0]
+    deploy(site, name="piped", listen="none", volumes=["piped"], run="exec sleep 9999", backup={"dump": "echo row", "restore": "gunzip | cat"})
+    back_up(site)
+    expect(verify(site, "piped", 1), "volume piped: failed")
+
+
+def the_files_of_a_running_database_do_not_pass() -> None:
+    site = sites[0]
+    deploy(site, name="torn", listen="none", volumes=["torn"], run="exec sleep 9999")
+    site.flotilla("exec torn -- sh -c 'echo 15 >$VOLUME_TORN/PG_VERSION'")
+    back_up(site)
+    expect(verify(site, "torn", 1), "volume torn: not verified", "add backup.dump")
+
+
 def a_killed_verification_leaves_nothing_and_raises_no_problem() -> None:
     site = sites[0]
     deploy(site, name="slow", listen="none", volumes=["slow"], run="exec sleep 9999",
@@ -83,5 +98,6 @@ def a_node_without_disk_space_does_not_start_the_copy() -> None:
 if __name__ == "__main__":
     sys.exit(run_story([a_container_of_an_isolated_environment_is_verified, lack_of_space_means_not_verified,
                         a_corrupt_sqlite_file_fails_and_the_backup_that_passed_is_kept, the_cluster_verifies_the_next_backup_after_a_failure,
-                        a_damaged_repository_fails, a_dump_that_takes_long_to_load_passes, a_killed_verification_leaves_nothing_and_raises_no_problem,
+                        a_damaged_repository_fails, a_dump_that_takes_long_to_load_passes, a_failed_stage_of_a_pipeline_fails_as_in_a_restore,
+                        the_files_of_a_running_database_do_not_pass, a_killed_verification_leaves_nothing_and_raises_no_problem,
                         a_node_without_disk_space_does_not_start_the_copy]))

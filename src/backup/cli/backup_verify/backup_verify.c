@@ -53,6 +53,16 @@ static enum verification_result check_backup(struct verification *v)
     const json_t *files = offsite_files_of(part);
     const enum verification_result result =
         files != NULL ? backup_verify_files(o, files) : VERIFICATION_PASSED;
+    const json_t *torn = json_array_get(json_object_get(files, "unsafe"), 0);
+    /* Checksums say nothing about such a copy, so it must not displace a backup that has passed. */
+    if (result == VERIFICATION_PASSED && files == part && torn != NULL &&
+        json_is_false(json_object_get(part, "consistent"))) {
+        (void)client_fail(o->client, CLIENT_FAILED,
+                          "the %s database was copied while in use, and may not start; add "
+                          "backup.dump",
+                          client_text(torn, "system"));
+        return VERIFICATION_NOT_VERIFIED;
+    }
     if (files == part || result == VERIFICATION_FAILED) {
         return result;
     }
