@@ -250,7 +250,7 @@ static int set_backups(struct up *up)
     }
     if (up_has(status, "repository", BACKUP_CLUSTER_LOCATION)) {
         up_print("The off-site repository replaces the copies on the machines. Those are removed "
-                 "when it has a complete backup.");
+                 "when it has a good backup.");
         return set_offsite_backups(up, status);
     }
     const char *present =

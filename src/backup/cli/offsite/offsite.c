@@ -158,7 +158,7 @@ static void warn_of_weaker_schedule(const struct offsite_command_context *o, con
     }
     if (strcmp(repository, BACKUP_CLUSTER_LOCATION) == 0 && !offsite_is_cluster_location(o)) {
         offsite_print("The off-site repository replaces the copies on the nodes. Those are removed "
-                      "when it has a complete backup.");
+                      "when it has a good backup.");
     } else if (repository[0] != '\0' && strcmp(repository, location) != 0) {
         (void)client_fail(o->client, CLIENT_OK, "warning: backups no longer go to %s", repository);
     }

@@ -5,7 +5,8 @@
  *   1. All volumes of a node go to the same repository, so one backup has all volumes of a service.
  *   2. A volume that cannot be read stays with the repository that has its last backup, which keeps
  *      that data in each new backup.
- *   3. The copies are removed only after a complete off-site backup. */
+ *   3. The copies are removed only after a complete off-site backup, and never while they have the
+ *      only backup of a volume that has passed verification. */
 #include "offsite/offsite.h"
 
 #include "crc/crc32c.h"
@@ -427,6 +428,37 @@ static int back_up_to_nodes(struct offsite_command_context *o)
     return failed[0] == '\0' ? CLIENT_OK : fail_backup_to_nodes(o, failed + 2, started_ms);
 }
 
+/* The off-site repository is visited first, and takes the volumes that have passed there out of
+ * `unproven`. Fails if a node's repository has a verified backup of a remaining volume. */
+static int compare_verified_volumes(struct offsite_command_context *o, void *unproven)
+{
+    json_t *marks = NULL;
+    CLIENT_TRY(offsite_list_snapshots_by_tag(o, OFFSITE_MARK_TAG, &marks));
+    JSON_IN_FOREACH (mark, marks) {
+        const char *volume = offsite_tag_value(mark, "volume:");
+        if (json_object_del(unproven, volume) == 0 && offsite_is_cluster_location(o)) {
+            offsite_print("The copies on the nodes stay until an off-site backup of volume %s has "
+                          "passed flotilla backups verify.",
+                          volume);
+            return CLIENT_FAILED;
+        }
+    }
+    return CLIENT_OK;
+}
+
+static int check_copies_are_redundant(struct offsite_command_context *o)
+{
+    json_t *unproven = offsite_keep_json_until_exit(o, json_object());
+    json_t *volumes = NULL;
+    CLIENT_TRY(offsite_api_get_json(o, CLI_VOLUMES, &volumes));
+    JSON_IN_FOREACH (volume, json_object_get(volumes, "volumes")) {
+        if (!cli_fleet_field_is(json_object_get(volume, "backup"), "state", "skipped")) {
+            (void)json_object_set(unproven, client_text(volume, "name"), json_true());
+        }
+    }
+    return offsite_for_each_repository(o, compare_verified_volumes, unproven);
+}
+
 /* If a node is unreachable, the password stays, and the next backup tries again. */
 static void remove_copies(struct offsite_command_context *o)
 {
@@ -451,7 +483,8 @@ int offsite_back_up_to_location(struct offsite_command_context *o)
         (void)flock(lock, LOCK_EX);
     }
     const int code = offsite_is_cluster_location(o) ? back_up_to_nodes(o) : offsite_backup(o);
-    if (code == CLIENT_OK && !offsite_is_cluster_location(o) && copies_password(o)[0] != '\0') {
+    if (code == CLIENT_OK && !offsite_is_cluster_location(o) && copies_password(o)[0] != '\0' &&
+        check_copies_are_redundant(o) == CLIENT_OK) {
         remove_copies(o);
     }
     if (lock >= 0) {

@@ -112,6 +112,21 @@ static int switch_and_start(const struct restore_plan *plan, int code)
 
 /* ---- before anything is changed -------------------------------------------------------------- */
 
+/* A volume that takes the name of a removed one soon has a backup, which hides the older data. */
+static void warn_of_backup_after_removal(const struct restore_plan *plan, const char *name,
+                                         const json_t *part)
+{
+    const json_t *kept = cli_volume_find_kept(plan->volumes, name);
+    if (plan->o->options->backup == NULL && plan->o->options->to == NULL && kept != NULL &&
+        cli_fleet_time_field(kept, "made") < cli_fleet_time_field(part, "made")) {
+        (void)client_fail(plan->o->client, CLIENT_OK,
+                          "warning: volume %s was removed and created again, and this backup has "
+                          "only the new volume. For the earlier data, pass --backup with an ID "
+                          "from flotilla backups list",
+                          name);
+    }
+}
+
 /* Prints the age of the data, and fails if a dump has no service to load it. */
 static int describe_targets(const struct restore_plan *plan)
 {
@@ -122,6 +137,7 @@ static int describe_targets(const struct restore_plan *plan)
             offsite_print("The backup of volume %s is from %s.%s", name,
                           offsite_format_age(plan->o, client_text(part, "time")),
                           plan->o->options->as == NULL ? " Later changes are lost." : "");
+            warn_of_backup_after_removal(plan, name, part);
         }
     }
     JSON_IN_FOREACH (volume, json_object_get(plan->volumes, CLI_ANONYMOUS_VOLUMES)) {
