@@ -145,7 +145,7 @@ def one_command_recovers_from_a_dropped_table_or_a_lost_machine() -> None:
         names = [volume["name"] for volume in volumes(site) if volume["node_id"] == lost]
         site.machine_of(lost).power_off()
         wait_until("the volumes are unreachable", lambda: any(volume["state"] == "node_unreachable" for volume in volumes(site)), 120, 0.5)
-        print(site.flotilla("backups", "restore", *names, "--yes"))
+        site.flotilla("backups", "restore", *names, "--yes", "--old-machine-is-off")
         check(count_entries(site, acknowledged) == counts, "the second restore has other entries")
 
 
