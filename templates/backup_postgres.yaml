@@ -21,7 +21,8 @@ backup:
         print "UPDATE pg_authid a SET rolpassword = k.rolpassword FROM kept k WHERE a.oid = k.oid;" }
       /^-- PostgreSQL database cluster dump complete/ { printf "%.0f\n", rows >"/dev/shm/restored" }
       { print }' |
-      PGOPTIONS='-c timescaledb.restoring=on' psql -Xq -v ON_ERROR_STOP=1 -o /dev/null postgres
+      PGOPTIONS='-c timescaledb.restoring=on -c default_transaction_read_only=off' \
+        psql -Xq -v ON_ERROR_STOP=1 -o /dev/null postgres
     [ -s /dev/shm/restored ] || { echo "The dump is incomplete." >&2; exit 1; }
   verify: |
     set -ef

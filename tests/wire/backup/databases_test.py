@@ -91,7 +91,8 @@ def postgres_loads_roles_databases_and_extensions_and_keeps_its_password() -> No
         sql("production", "INSERT INTO orders VALUES (2); CREATE ROLE \"Ann B\" LOGIN PASSWORD 'ann'; GRANT reports TO \"Ann B\";",
             "CREATE FUNCTION total() RETURNS bigint LANGUAGE sql AS 'SELECT sum(n) FROM orders'; CREATE MATERIALIZED VIEW totals AS SELECT total();",
             'CREATE DATABASE "second one" OWNER "Ann B";', r'\c "second one"',
-            r"CREATE EXTENSION citext; CREATE TABLE notes AS SELECT unnest(ARRAY['CREATE ROLE x;', '\.', 'é'])::citext AS note;")
+            r"CREATE EXTENSION citext; CREATE TABLE notes AS SELECT unnest(ARRAY['CREATE ROLE x;', '\.', 'é'])::citext AS note;",
+            'ALTER DATABASE "second one" SET default_transaction_read_only = on;')
         check(sql("staging", "SELECT sum(n) FROM orders") == b"1\n", "staging has production's rows")
         site.copy_to_staging()
         check(sql("staging", "SELECT sum(n) FROM orders;", r'\c "second one"', "TABLE notes").decode() == "3\nCREATE ROLE x;\n\\.\né\n", "rows differ")
