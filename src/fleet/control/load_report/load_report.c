@@ -138,12 +138,14 @@ static void close_load_report(struct controller *controller)
     finish_close_if_idle(reporter);
 }
 
-enum err load_report_start(struct node *node, struct load_report **ret_reporter)
+enum err load_report_start(struct node *node, bool is_taking_over,
+                           struct load_report **ret_reporter)
 {
     static const struct controller_kind kind = {
         .open = open_load_report, .resync = on_node_event, .close = close_load_report};
     struct load_report *reporter = mem_alloc(sizeof(*reporter));
     reporter->handler.message = on_load_report_message;
+    reporter->ignores_polls_until = is_taking_over ? loop_clock() + LOAD_REPORT_TAKE_OVER_WAIT : 0;
     list_init(&reporter->completed);
     (void)pthread_mutex_init(&reporter->usage_lock, NULL);
     enum err err = controller_start(&reporter->controller, node, &kind);

@@ -16,12 +16,17 @@
 #include "node/node.h"
 
 #define LOAD_REPORT_EVERY CLK_S(1)
+/* The time that clients get to move from the previous process's gateway to this one's. */
+#define LOAD_REPORT_TAKE_OVER_WAIT CLK_S(2)
 
 struct load_report;
 
 /* Starts load reporting; may be called from any thread. Start it before, and stop it after, all
- * modules that use it. May return ERR_FULL. */
-ERR_CHECKED enum err load_report_start(struct node *node, struct load_report **ret_reporter);
+ * modules that use it. If `is_taking_over`, the previous process still proxies with its last
+ * tables, so this node reports no instance as unused for LOAD_REPORT_TAKE_OVER_WAIT. May return
+ * ERR_FULL. */
+ERR_CHECKED enum err load_report_start(struct node *node, bool is_taking_over,
+                                       struct load_report **ret_reporter);
 void load_report_stop(struct load_report *reporter, void (*on_stopped)(void *self), void *self);
 
 /* ---- the leader ------------------------------------------------------------------------------ */
@@ -65,8 +70,9 @@ void load_report_add_cpu(struct load_report *reporter, struct bytes service, uin
 void load_report_add_connection(struct load_report *reporter, struct bytes service,
                                 bool is_waiting);
 
-/* Waits until no gateway on a reachable node still routes to an instance or has a request or tunnel
- * open to it. There is no timeout: cancel the wait when the drain period is over. */
+/* Waits until no gateway still routes to an instance or has a request or tunnel open to it. Nodes
+ * that have been silent for NODE_SILENT_MS are not waited for. There is no timeout: cancel the wait
+ * when the drain period is over. */
 struct instance_drain_request {
     /* completion callback; never called from inside load_report_drain_start */
     void (*done)(struct instance_drain_request *drain);

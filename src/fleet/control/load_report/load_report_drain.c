@@ -5,6 +5,7 @@
  * so no recovery is needed after a lost connection, a restart or a cancellation. */
 #include "load_report/load_report_priv.h"
 #include "mem/mem.h"
+#include "node/node_ext.h"
 
 #define POLL_DELAY_FIRST CLK_MS(1)
 #define POLL_DELAY_MAX   CLK_MS(50)
@@ -74,7 +75,8 @@ static void reply_to_drain_poll(struct load_report_io_thread_scan *scan)
 
 void load_report_drain_on_poll(struct load_report *reporter, raft_node_id from, struct reader *r)
 {
-    if (reporter->scan_count >= SCANS_MAX) {
+    if (reporter->scan_count >= SCANS_MAX ||
+        loop_now(reporter->controller.loop) < reporter->ignores_polls_until) {
         return;
     }
     load_report_send_list_reads(reporter);
@@ -90,25 +92,29 @@ void load_report_drain_on_poll(struct load_report *reporter, raft_node_id from, 
 
 /* ---- polling the nodes ----------------------------------------------------------------------- */
 
+/* A peer counts until it has been silent for a while, even if its connection is closed: during an
+ * upgrade in place, its gateway keeps proxying with its last tables. */
 static bool is_unused_on_all_nodes(const struct load_report_drain_wait *wait,
-                                   const struct controller_live_nodes *live_nodes)
+                                   const struct node_status *status)
 {
-    for (size_t i = 0; i < live_nodes->count; i++) {
-        if (!wait->unused[live_nodes->ids[i]]) {
+    for (uint32_t i = 0; i < status->peer_count; i++) {
+        const struct node_peer_status *peer = &status->peers[i];
+        if (!wait->unused[peer->id] && controller_peer_has_logs(peer) &&
+            peer->last_heard_ms < NODE_SILENT_MS) {
             return false;
         }
     }
-    return true;
+    return wait->unused[status->self];
 }
 
-/* Completes the waits whose instance is unused on every reachable node. The waits are collected
- * first, because each done() callback may start or cancel other waits. */
-static void complete_drain_waits(struct load_report *reporter,
-                                 const struct controller_live_nodes *live_nodes)
+/* Completes the waits whose instance is unused on all nodes. The waits are collected first, because
+ * each done() callback may start or cancel other waits. */
+static void complete_drain_waits(struct load_report *reporter)
 {
+    node_status_get(reporter->controller.edge, &reporter->status);
     LIST_FOREACH_ENTRY (struct load_report_drain_wait, wait, &reporter->waits.entries,
                         request.link) {
-        if (is_unused_on_all_nodes(wait, live_nodes)) {
+        if (is_unused_on_all_nodes(wait, &reporter->status)) {
             list_push_back(&reporter->completed, &wait->link);
         }
     }
@@ -123,7 +129,6 @@ static void complete_drain_waits(struct load_report *reporter,
 void load_report_drain_on_poll_reply(struct load_report *reporter, raft_node_id from,
                                      struct reader *r)
 {
-    struct controller_live_nodes live_nodes;
     while (reader_left(r) > 0 && reader_ok(r)) {
         struct pending_request *request =
             request_table_find(&reporter->waits, from, read_varint(r));
@@ -131,8 +136,7 @@ void load_report_drain_on_poll_reply(struct load_report *reporter, raft_node_id 
             CONTAINER_OF(request, struct load_report_drain_wait, request)->unused[from] = true;
         }
     }
-    controller_live_nodes_get(&reporter->controller, &live_nodes);
-    complete_drain_waits(reporter, &live_nodes);
+    complete_drain_waits(reporter);
 }
 
 static void send_drain_poll(struct load_report *reporter, raft_node_id to)
@@ -166,8 +170,8 @@ static void on_drain_poll_due(struct loop_timer *timer)
     loop_timer_after(loop, timer, reporter->poll_delay, on_drain_poll_due);
     reporter->poll_delay =
         reporter->poll_delay < POLL_DELAY_MAX / 2 ? 2 * reporter->poll_delay : POLL_DELAY_MAX;
-    /* a node that had not responded may have become unreachable */
-    complete_drain_waits(reporter, &live_nodes);
+    /* a node that had not responded may have become silent */
+    complete_drain_waits(reporter);
 }
 
 void load_report_drain_start(struct load_report *reporter, struct bytes id,

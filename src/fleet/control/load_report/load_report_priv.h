@@ -85,6 +85,7 @@ struct load_report {
     struct list completed;
     struct loop_timer poll_timer;
     clk_ns poll_delay;
+    clk_ns ignores_polls_until;
     clk_ns all_list_reads_due;
     /* State for usage. */
     pthread_mutex_t usage_lock; /* guards `usage` */

@@ -172,7 +172,7 @@ static enum err start_load_report(void *state, struct err_note *note)
     (void)note;
     /* Instances outlive the server, and may connect before the supervisor has found them. */
     token_cache_expect_services(loop_clock() + SERVICE_IDENTITY_WAIT);
-    TRY(load_report_start(self->cluster->node, &self->load_report));
+    TRY(load_report_start(self->cluster->node, self->cluster->inherited > 0, &self->load_report));
     load_report_register_usage_metrics(self->load_report, node_metrics(self->cluster->node));
     self->gateway->cfg.deployments = fleet_gateway_source(self->load_report);
     return ERR_OK;

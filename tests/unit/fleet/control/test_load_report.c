@@ -3,6 +3,7 @@
 
 #include "fleet/fleet.h"
 #include "loop_test.h"
+#include "node/node_ext.h"
 #include "node_test.h"
 
 #include <semaphore.h>
@@ -46,6 +47,7 @@ static struct fake_node {
 
 static struct test_cluster cluster;
 static sem_t ran;
+static clk_ns taken_over_at; /* by the first node */
 
 /* --- calls on the nodes' threads --- */
 
@@ -170,9 +172,10 @@ static int start_cluster(void **state)
     cluster.edge_count = EDGES;
     test_cluster_start_all(&cluster);
     test_cluster_raise(&cluster);
+    taken_over_at = loop_clock();
     for (uint32_t i = 0; i < NODES; i++) {
         nodes[i].number = i;
-        OK(load_report_start(cluster.nodes[i], &nodes[i].reporter));
+        OK(load_report_start(cluster.nodes[i], i == 0, &nodes[i].reporter));
         run_on_thread(&nodes[i], EDGES, install_listener, &nodes[i]);
         for (uint32_t edge = 0; edge < EDGES; edge++) {
             run_on_thread(&nodes[i], edge, install_source, &nodes[i].edges[edge]);
@@ -220,6 +223,16 @@ static void cancel_drain(void *self)
     struct drain_waiter *waiter = self;
     load_report_drain_cancel(waiter->at->reporter, &waiter->drain);
     signal_done(NULL);
+}
+
+/* The first case: the node has just started. */
+static void a_drain_outlasts_a_take_over(void **state)
+{
+    (void)state;
+    struct drain_waiter waiter = {.at = nodes, .id = "shop-2"};
+    run_on_thread(&nodes[0], EDGES, start_drain, &waiter);
+    UNTIL(waiter.done);
+    assert_true(loop_clock() - taken_over_at >= LOAD_REPORT_TAKE_OVER_WAIT);
 }
 
 /* Uses the waiting node, which is reachable however slow the machine is. */
@@ -323,6 +336,15 @@ static void the_counts_of_all_edges_reach_the_leader(void **state)
     }
 }
 
+static struct node_status status;
+
+static void read_status(void *self)
+{
+    const struct fake_node *node = self;
+    node_status_get(node_edge_at(cluster.nodes[node->number], EDGES), &status);
+    signal_done(NULL);
+}
+
 /* The last case: a node stops. */
 static void a_new_leader_learns_of_queued_requests_but_not_from_dead_nodes(void **state)
 {
@@ -345,6 +367,12 @@ static void a_new_leader_learns_of_queued_requests_but_not_from_dead_nodes(void 
     }
     close_node(gone);
     UNTIL(waiter.done);
+    /* A closed connection does not end the wait: the node may be handing over to a new process. */
+    run_on_thread(node, EDGES, read_status, node);
+    for (uint32_t i = 0; i < status.peer_count; i++) {
+        assert_true(status.peers[i].id != gone + 1 ||
+                    status.peers[i].last_heard_ms >= NODE_SILENT_MS);
+    }
     for (size_t i = 0; i < NODES; i++) {
         nodes[i].wanted = 0;
     }
@@ -356,6 +384,7 @@ int main(void)
 {
     test_skip_without_backend();
     const struct CMUnitTest tests[] = {
+        cmocka_unit_test(a_drain_outlasts_a_take_over),
         cmocka_unit_test(a_drain_lasts_while_any_edge_uses_the_instance),
         cmocka_unit_test(reports_begin_with_a_deployment_and_are_sent_even_if_empty),
         cmocka_unit_test(the_counts_of_all_edges_reach_the_leader),
