@@ -45,10 +45,10 @@ http.server.HTTPServer(("127.0.0.1", int(os.environ["PORT"])), Page).serve_forev
 class Site:
     """One node with ACLs. It runs the service orders in the project shop and in its isolated staging project."""
 
-    def __init__(self) -> None:
+    def __init__(self, program: str | pathlib.Path) -> None:
         self.syslog, self.otlp = rig.free_ports(2)
         flags: dict[str, object] = {"syslog": f"127.0.0.1:{self.syslog}", "otlp_http": f"127.0.0.1:{self.otlp}", "scrape_every": "1s"}
-        self.fleet: Fleet = Fleet(sys.argv[1], 1, lambda number: {**flags, "secret_file": self.fleet.root / "secret"})
+        self.fleet: Fleet = Fleet(program, 1, lambda number: {**flags, "secret_file": self.fleet.root / "secret"})
         subprocess.run([sys.argv[1], "secret", "new", self.fleet.root / "secret"], check=True, capture_output=True)
         self.root = ""
         self.tokens: dict[str, str] = {}
@@ -64,10 +64,10 @@ class Site:
         check(answer.status == 200, f"{path}: {answer.text()}")
         return json.loads(answer.text() or "{}")
 
-    def deploy(self, name: str, project: str, **keys: object) -> None:
+    def deploy(self, name: str, project: str, isolated: bool = True, **keys: object) -> None:
         python = "/usr/bin/python3" if os.path.exists("/usr/bin/python3") else sys.executable
         self.must("POST", "/v1/fleet/deploy", {
-            "name": name, "project": project, "short_name": name.removeprefix(project + "-"), "isolated": project != "shop",
+            "name": name, "project": project, "short_name": name.removeprefix(project + "-"), **({"isolated": True} if isolated else {}),
             "run": f"exec {python} -ESc {shlex.quote(APPLICATION)}", "metrics": "/metrics", "rollout": AT_ONCE, "stop": {"delay": "0s"},
             "env": {"SYSLOG": str(self.syslog), "PASSWORD": f"secret:{project}/db", "PIN": f"secret:{project}/pin"}, **keys})
         pid = wait_until(f"{name} is ready", lambda: next((one["pid"] for one in self.instances(name) if one["state"] == "ready"), None), 60)
@@ -82,12 +82,21 @@ class Site:
         self.tokens[name] = token["SecretID"]
         return dict(token)
 
-    def prepare(self) -> None:
+    def set_secrets(self) -> None:
         rig.ask(self.fleet.nodes[0].http, "GET", "/v1/fleet/key")
         for project in "shop", "shop-staging", "blog":
             self.must("PUT", f"/v1/fleet/secrets/{project}/db", PASSWORD)
             self.must("PUT", f"/v1/fleet/secrets/{project}/pin", "975318642")
-        self.deploy("orders", "shop")
+
+    def stored_names(self, sender: str, claimed: str) -> set[str]:
+        """Sends a log entry with the key of the service `sender`, and returns the names under which it is stored."""
+        mark = "m" + os.urandom(8).hex()
+        self.push_line(claimed, mark, self.credentials(sender)[0])
+        return services_of(self.streams(f'{{service_name=~".+"}} |= "{mark}"'))
+
+    def prepare(self) -> None:
+        self.set_secrets()
+        self.deploy("orders", "shop", isolated=False)
         self.deploy(STAGING, "shop-staging")
         self.root = self.must("PUT", "/v1/acl/bootstrap")["SecretID"]
         # Syslog has no tokens, so the anonymous token must allow it.
@@ -214,6 +223,13 @@ def pushes_are_stored_under_names_that_the_service_may_use() -> None:
     equal(services_of(site.streams('{service_name=~".+"} |= "from a collector"')), {STAGING})
 
 
+def a_new_cluster_also_protects_projects_that_are_not_isolated() -> None:
+    site.deploy("posts", "blog", isolated=False)
+    equal(site.stored_names("posts", "orders"), {"posts"})
+    site.must("DELETE", "/v1/fleet/services/posts")
+    wait_until("it has gone", lambda: site.call("GET", "/v1/fleet/services/posts").status == 404, 60, 0.05)
+
+
 def syslog_from_a_service_is_attributed() -> None:
     rig.ask(int(site.env[STAGING]["PORT"]), "GET", "/syslog")
     equal(services_of(wait_until("it is stored", lambda: site.streams('{service_name=~".+"} |= "through syslog"'))), {STAGING})
@@ -278,10 +294,11 @@ CASES: list[Callable[[], None]] = [
     a_project_token_reads_only_its_logs, a_project_token_reads_only_its_metrics, a_scraped_page_speaks_only_for_its_service,
     a_tail_shows_only_the_project_and_ends_with_its_token, syslog_from_a_service_is_attributed, a_trace_shows_only_the_spans_of_the_project,
     pushes_are_stored_under_names_that_the_service_may_use, a_scaling_query_sees_only_its_project_by_short_names,
-    the_next_owner_of_a_name_does_not_get_its_data, secrets_are_masked_also_after_a_restart]
+    the_next_owner_of_a_name_does_not_get_its_data, a_new_cluster_also_protects_projects_that_are_not_isolated,
+    secrets_are_masked_also_after_a_restart]
 
 if __name__ == "__main__":
-    site = Site()
+    site = Site(sys.argv[1])
     with site.fleet:
         site.prepare()
         sys.exit(run_cases([case for case in CASES if not sys.argv[2:] or case.__name__ in sys.argv[2:]]))

@@ -76,9 +76,9 @@ static void attribute_messages(struct syslog *frontend, struct bytes service, si
 {
     struct batch_writer *writer = &frontend->push.writer;
     if (service.len > 0) {
-        const bool has_acls = access_is_on(token_cache_table_unconfirmed(frontend->edge));
-        ingest_attribute_batch(&(struct ingest_service){.name = service, .has_acls = has_acls},
-                               writer, start);
+        const struct ingest_service sender = {
+            .name = service, .protects_all_projects = ingest_protects_all_projects(frontend->edge)};
+        ingest_attribute_batch(&sender, writer, start);
     }
     /* The next sender must not continue the last stream. */
     batch_begin_encoded_stream(writer, BYTES_LITERAL(""));

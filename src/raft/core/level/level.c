@@ -20,7 +20,7 @@ enum err level_upgrade_encode(uint32_t level, clk_ms now_ms, struct buf *to)
 
 enum err level_raise_encode(uint32_t level, struct buf *to)
 {
-    return level_upgrade_encode(level, 1, to);
+    return level_upgrade_encode(level, LEVEL_SINCE_FOUNDING, to);
 }
 
 enum err level_encode_hold_command(uint32_t level, struct buf *to)

@@ -7,6 +7,9 @@
 #include "clk/clk.h"
 #include "level/level.h"
 
+/* The upgrade time of a level that the cluster has had from the start. */
+#define LEVEL_SINCE_FOUNDING ((clk_ms)1)
+
 /* Like level_raise_encode, for a cluster that has run an older version. */
 ERR_CHECKED enum err level_upgrade_encode(uint32_t level, clk_ms now_ms, struct buf *to);
 /* Reads when the cluster reached `level` or a higher one, or UINT64_MAX if it has not. Errors:

@@ -2,8 +2,10 @@
 #include "ingest/ingest_service.h"
 
 #include "attribution/attribution.h"
+#include "level/level_upgrade.h"
 #include "list/list.h"
 #include "mutex/mutex.h"
+#include "token_cache/token_cache.h"
 #include "token_cache/token_cache_members.h"
 
 /* The secrets of one instance. The service's name and the values follow the struct. */
@@ -96,12 +98,25 @@ static struct access_member identify_sender(const struct ingest_service *service
                                   .is_isolated = true};
 }
 
+static enum err read_upgrade_time(void *ret_time_ms, struct table_txn *txn)
+{
+    return level_read_upgrade_time(txn, LEVEL_FIFTH, ret_time_ms);
+}
+
+bool ingest_protects_all_projects(struct node_edge *edge)
+{
+    clk_ms upgraded_ms = 0;
+    return access_is_on(token_cache_table_unconfirmed(edge)) &&
+           (node_peek(edge, 0, read_upgrade_time, &upgraded_ms) != ERR_OK ||
+            upgraded_ms == LEVEL_SINCE_FOUNDING);
+}
+
 void ingest_attribute_batch(const struct ingest_service *service, struct batch_writer *writer,
                             size_t start)
 {
     struct arena arena;
     arena_init(&arena, 4096, SIZE_MAX);
-    struct attribution_sender sender = {.protects_all_projects = service->has_acls};
+    struct attribution_sender sender = {.protects_all_projects = service->protects_all_projects};
     sender.members.at = token_cache_copy_members(&arena, &sender.members.count);
     sender.service = identify_sender(service, sender.members);
     struct copied_secrets copy = copy_secrets(service->name, &arena);

@@ -1,9 +1,11 @@
 /* Applies attribution.h to the data that a deployed service sends. Any thread may call these
- * functions. */
+ * functions, unless their comment names one. */
 #ifndef INGEST_INGEST_SERVICE_H
 #define INGEST_INGEST_SERVICE_H
 
 #include "lines/batch.h"
+
+struct node_edge;
 
 /* The deployed service from which data comes. */
 struct ingest_service {
@@ -11,8 +13,14 @@ struct ingest_service {
     /* Not empty if the sender's credential says that it is isolated in this project. Otherwise the
      * published members decide. */
     struct bytes isolated_project;
-    bool has_acls; /* ACLs are enabled */
+    bool protects_all_projects; /* the result of ingest_protects_all_projects */
 };
+
+/* True if projects that are not isolated are also protected from each other's telemetry. That
+ * requires ACLs, and a cluster that was founded at LEVEL_FIFTH or later: in an older cluster, a
+ * deployed collector may rely on forwarding the data of other projects. Call it on `edge`'s
+ * thread. */
+bool ingest_protects_all_projects(struct node_edge *edge);
 
 /* Rewrites the streams that `writer` has written from offset `start` on. */
 void ingest_attribute_batch(const struct ingest_service *service, struct batch_writer *writer,

@@ -135,7 +135,6 @@ static void identify_service(struct push_request *push, const struct web_ask *re
 {
     const struct web *web = request->frontend->web;
     push->service = service_of_sender_key(web, request->http);
-    push->service.has_acls = web_asks(request);
     const struct access_holder *who =
         push->service.name.len == 0 ? find_sending_service(web, request->http) : NULL;
     if (who != NULL) {
@@ -143,6 +142,8 @@ static void identify_service(struct push_request *push, const struct web_ask *re
                        BYTES_PRINT(who->service));
         push->service.name = bytes_of_str(push->service_name);
     }
+    push->service.protects_all_projects =
+        push->service.name.len > 0 && ingest_protects_all_projects(web->edge);
 }
 
 /* Returns the name under which a push is charged. */
