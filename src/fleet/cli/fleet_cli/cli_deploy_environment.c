@@ -40,18 +40,20 @@ static int check_name_without_block(const struct deploy_command *d)
 
 /* ---- things that only one project can have --------------------------------------------------- */
 
-struct review {
+/* Finds what one service of an environment would inherit from production but cannot share. */
+struct clash_search {
     const struct deploy_command *d;
     const struct deploy_service_definition *s;
     json_t *fix; /* the keys that the service must override, with suggested values */
 };
 
-static bool inherits(const struct review *r, const char *key)
+static bool inherits(const struct clash_search *search, const char *key)
 {
-    return doc_environment_find_override(r->d->block, r->s->manifest.name, key) == NULL;
+    return doc_environment_find_override(search->d->block, search->s->manifest.name, key) == NULL;
 }
 
-/* An offer of keys, znodes or subjects may cover longer names; a node decides exactly. */
+/* True if the offer might include `name`. An offer of keys, znodes or subjects includes longer
+ * names, so this compares only the beginning. The node makes the exact check at the deployment. */
 static bool may_cover(struct manifest_offer offer, struct bytes name)
 {
     const struct bytes fixed =
@@ -63,14 +65,14 @@ static bool may_cover(struct manifest_offer offer, struct bytes name)
                : bytes_has_prefix(name, fixed);
 }
 
-static bool is_offered(const struct review *r, struct bytes kind, struct bytes name)
+static bool is_offered(const struct clash_search *search, struct bytes kind, struct bytes name)
 {
-    for (size_t i = 0; i < r->d->base.count; i++) {
-        const struct shape_list *offers = &r->d->base.at[i].manifest.offer;
+    for (size_t i = 0; i < search->d->base.count; i++) {
+        const struct shape_list *offers = &search->d->base.at[i].manifest.offer;
         for (uint32_t k = 0; k < offers->count; k++) {
             const struct manifest_offer offer = manifest_parse_offer(offers->at[k].name);
             if (bytes_eq(offer.kind, kind) && may_cover(offer, name) &&
-                access_project_matches(offer.projects, r->s->manifest.project)) {
+                access_project_matches(offer.projects, search->s->manifest.project)) {
                 return true;
             }
         }
@@ -78,10 +80,10 @@ static bool is_offered(const struct review *r, struct bytes kind, struct bytes n
     return false;
 }
 
-static void review_route(const struct review *r)
+static void find_clashing_routes(const struct clash_search *search)
 {
     json_t *patterns = json_array();
-    JSON_IN_FOREACH (entry, json_object_get(r->s->json, "route")) {
+    JSON_IN_FOREACH (entry, json_object_get(search->s->json, "route")) {
         const char *match = json_string_value(entry);
         const int wildcard = strncmp(match, "*.", 2) == 0 ? 2 : 0;
         (void)json_array_append_new(patterns, match[0] == '/'
@@ -89,29 +91,29 @@ static void review_route(const struct review *r)
                                                   : json_sprintf("%.*s${environment}.%s", wildcard,
                                                                  match, match + wildcard));
     }
-    if (json_array_size(patterns) > 0 && inherits(r, "route")) {
-        (void)json_object_set(r->fix, "route", patterns);
+    if (json_array_size(patterns) > 0 && inherits(search, "route")) {
+        (void)json_object_set(search->fix, "route", patterns);
     }
     json_decref(patterns);
 }
 
-static void review_ports(const struct review *r)
+static void find_clashing_ports(const struct clash_search *search)
 {
     static const char *const KEYS[] = {"publish", "loopback_ports", "proxy_protocol"};
-    for (size_t i = 0; i < COUNT_OF(KEYS) && inherits(r, "publish"); i++) {
-        if (json_array_size(json_object_get(r->s->json, KEYS[i])) > 0) {
-            (void)json_object_set_new(r->fix, KEYS[i], json_array());
+    for (size_t i = 0; i < COUNT_OF(KEYS) && inherits(search, "publish"); i++) {
+        if (json_array_size(json_object_get(search->s->json, KEYS[i])) > 0) {
+            (void)json_object_set_new(search->fix, KEYS[i], json_array());
         }
     }
 }
 
-static void review_volumes(const struct review *r)
+static void find_clashing_volumes(const struct clash_search *search)
 {
-    const struct manifest *m = &r->s->manifest;
+    const struct manifest *m = &search->s->manifest;
     json_t *offered = json_array();
     json_t *seed = json_object();
-    JSON_IN_FOREACH (name, json_object_get(r->s->json, "external_volumes")) {
-        if (is_offered(r, BYTES_LITERAL("volume"), json_in_text(name))) {
+    JSON_IN_FOREACH (name, json_object_get(search->s->json, "external_volumes")) {
+        if (is_offered(search, BYTES_LITERAL("volume"), json_in_text(name))) {
             (void)json_array_append_new(offered, json_deep_copy(name));
             continue;
         }
@@ -122,23 +124,24 @@ static void review_volumes(const struct review *r)
             }
         }
     }
-    if (json_array_size(offered) < m->external_volumes.count && inherits(r, "external_volumes")) {
-        (void)json_object_set(r->fix, "external_volumes", offered);
-        (void)json_object_set(r->fix, "seed", json_object_size(seed) > 0 ? seed : NULL);
+    if (json_array_size(offered) < m->external_volumes.count &&
+        inherits(search, "external_volumes")) {
+        (void)json_object_set(search->fix, "external_volumes", offered);
+        (void)json_object_set(search->fix, "seed", json_object_size(seed) > 0 ? seed : NULL);
     }
     json_decref(offered);
     json_decref(seed);
 }
 
-static void review_scaling(const struct review *r)
+static void find_clashing_scaling_queue(const struct clash_search *search)
 {
-    const struct bytes queue = r->s->manifest.scale.on.queue;
+    const struct bytes queue = search->s->manifest.scale.on.queue;
     const struct doc *scale =
-        doc_environment_find_override(r->d->block, r->s->manifest.name, "scale");
+        doc_environment_find_override(search->d->block, search->s->manifest.name, "scale");
     const struct doc *on = scale != NULL ? doc_find(scale, "on") : NULL;
     if (queue.len > 0 && (on == NULL || doc_find(on, "queue") == NULL) &&
-        !is_offered(r, BYTES_LITERAL("queue"), bytes_of(queue.data, bytes_find(queue, '/')))) {
-        (void)json_object_set_new(r->fix, "scale",
+        !is_offered(search, BYTES_LITERAL("queue"), bytes_of(queue.data, bytes_find(queue, '/')))) {
+        (void)json_object_set_new(search->fix, "scale",
                                   json_pack("{s{so}}", "on", "queue",
                                             json_sprintf("${project}_%.*s", BYTES_PRINT(queue))));
     }
@@ -156,21 +159,21 @@ static const char *own_prefix(enum access_need_kind kind)
 }
 
 /* Returns the entry of `needs` that the environment can have in place of `entry`. */
-static json_t *suggest_need(const struct review *r, struct bytes entry)
+static json_t *suggest_need(const struct clash_search *search, struct bytes entry)
 {
     const struct access_need need = access_need_parse(entry);
     const struct bytes kind = bytes_of(entry.data, bytes_find(entry, ':'));
     if (bytes_eq_str(entry, "registry:zookeeper")) {
         (void)json_object_set_new(
-            r->fix, "env",
+            search->fix, "env",
             json_pack("{ss}", "SPRING_CLOUD_ZOOKEEPER_DISCOVERY_ROOT", "/${project}/services"));
         return json_string("znode:/${project}");
     }
     char text[MANIFEST_NAME_MAX];
     const bool is_own = need.kind == ACCESS_NEED_KEY &&
                         bytes_eq(bytes_of(need.name.data, bytes_find(need.name, '/')),
-                                 manifest_project_label(r->s->manifest.project, text));
-    if (is_own || own_prefix(need.kind) == NULL || is_offered(r, kind, need.name)) {
+                                 manifest_project_label(search->s->manifest.project, text));
+    if (is_own || own_prefix(need.kind) == NULL || is_offered(search, kind, need.name)) {
         return json_sprintf("%.*s", BYTES_PRINT(entry));
     }
     const bool is_root = need.kind == ACCESS_NEED_ZNODE && need.name.len == 1;
@@ -182,30 +185,31 @@ static json_t *suggest_need(const struct review *r, struct bytes entry)
                         own_prefix(need.kind), BYTES_PRINT(bytes_from(entry, kept + is_root)));
 }
 
-static void review_needs(const struct review *r)
+static void find_clashing_needs(const struct clash_search *search)
 {
-    const json_t *written = json_object_get(r->s->json, "needs");
-    if (written == NULL || !inherits(r, "needs")) {
+    const json_t *written = json_object_get(search->s->json, "needs");
+    if (written == NULL || !inherits(search, "needs")) {
         return;
     }
     json_t *needs = json_array();
     JSON_IN_FOREACH (entry, written) {
-        (void)json_array_append_new(needs, suggest_need(r, json_in_text(entry)));
+        (void)json_array_append_new(needs, suggest_need(search, json_in_text(entry)));
     }
     if (!json_equal(needs, written)) {
-        (void)json_object_set(r->fix, "needs", needs);
+        (void)json_object_set(search->fix, "needs", needs);
     }
     json_decref(needs);
 }
 
 /* Writes the keys as YAML, below the service's name if the file lists services. */
-static void write_fix(const struct review *r, struct writer *w)
+static void write_fix(const struct clash_search *search, struct writer *w)
 {
-    if (r->d->is_several && json_object_size(r->fix) > 0) {
-        CLI_WRITE(w, "%s      %s:\n", w->to->len == 0 ? "    services:\n" : "", r->s->name);
+    if (search->d->is_several && json_object_size(search->fix) > 0) {
+        CLI_WRITE(w, "%s      %s:\n", w->to->len == 0 ? "    services:\n" : "", search->s->name);
     }
-    for (void *at = json_object_iter(r->fix); at != NULL; at = json_object_iter_next(r->fix, at)) {
-        CLI_WRITE(w, "%*s%s: ", r->d->is_several ? 8 : 4, "", json_object_iter_key(at));
+    for (void *at = json_object_iter(search->fix); at != NULL;
+         at = json_object_iter_next(search->fix, at)) {
+        CLI_WRITE(w, "%*s%s: ", search->d->is_several ? 8 : 4, "", json_object_iter_key(at));
         w->err = w->err == ERR_OK ? json_in_write(json_object_iter_value(at), w->to) : w->err;
         write_u8(w, '\n');
     }
@@ -219,17 +223,17 @@ static int reject_clashes(const struct deploy_command *d)
     buf_init(&text, SIZE_MAX);
     struct writer w = writer_of(&text);
     for (const struct deploy_service_definition *s = d->services; s < d->services + d->count; s++) {
-        const struct review r = {d, s, json_object()};
+        const struct clash_search search = {d, s, json_object()};
         if (s->is_chosen) {
-            review_route(&r);
-            review_ports(&r);
-            review_volumes(&r);
-            review_scaling(&r);
-            review_needs(&r);
+            find_clashing_routes(&search);
+            find_clashing_ports(&search);
+            find_clashing_volumes(&search);
+            find_clashing_scaling_queue(&search);
+            find_clashing_needs(&search);
         }
-        renames = renames || json_object_get(r.fix, "needs") != NULL;
-        write_fix(&r, &w);
-        json_decref(r.fix);
+        renames = renames || json_object_get(search.fix, "needs") != NULL;
+        write_fix(&search, &w);
+        json_decref(search.fix);
     }
     const int code = text.len > 0 ? CLIENT_FAILED : CLIENT_OK;
     if (code != CLIENT_OK) {
