@@ -92,6 +92,30 @@ def the_audit_log_names_the_caller() -> None:
         wait_until(f"the log has {line}", lambda line=line: line in node.log())
 
 
+def the_deletions_of_an_operator_are_recorded_but_not_those_of_an_application() -> None:
+    node = cluster.nodes[0]
+    rules = " ".join(f'{resource}_prefix "" {{ policy = "write" }}' for resource in ("key", "znode", "subject", "service"))
+    call("PUT", "/v1/acl/policy", {"Name": "application", "Rules": rules})
+    for name, grant in ("application", {"Policies": [{"Name": "application"}]}), ("operator", ADMIN):
+        secret = call("PUT", "/v1/acl/token", grant)["SecretID"]
+        for method, target, body in (("PUT", "/v1/agent/service/register", {"Name": f"{name}-instance"}),
+                                     ("PUT", f"/v1/agent/service/deregister/{name}-instance", None), ("DELETE", f"/v1/kv/{name}-key", None),
+                                     ("PUT", "/v1/txn", [{"KV": {"Verb": "delete", "Key": f"{name}-transaction"}}])):
+            check(rig.ask(node.http, method, target, body and json.dumps(body), {"X-Consul-Token": secret}).status == 200, target)
+        with nats_rig.Link(NATS, auth_token=secret) as queue:
+            queue.request(f"$JS.API.CONSUMER.DELETE.ORDERS.{name}-consumer", b"")
+        znodes = jute.Link(ZOOKEEPER)
+        check(znodes.connect() is not None and znodes.call("auth", 0, "digest", f"any:{secret}".encode()).error == 0, "no session")
+        znodes.call("delete", f"/{name}-znode", -1)
+        znodes.close()
+
+    def recorded() -> set[tuple[str, str]]:
+        return set(re.findall(r"audit who=.*(operator|application)-(\w+)", node.log()))
+    expected = {("operator", thing) for thing in ("instance", "key", "transaction", "consumer", "znode")}
+    wait_until("the operator's deletions are recorded", lambda: recorded() >= expected)
+    check(recorded() == expected, str(recorded()))
+
+
 def every_protocol_records_a_use() -> None:
     unused, of_nats, of_zookeeper = (call("PUT", "/v1/acl/token", ADMIN) for _ in range(3))
     with nats_rig.Link(NATS, auth_token=of_nats["SecretID"]) as queue:
@@ -149,7 +173,8 @@ def a_private_api_reports_to_a_stranger_only_that_the_node_is_alive() -> None:
     flotilla("access", "init", "--secret-file", cluster.root / "secret", code=0, FLOTILLA_TOKEN="", **secure)
 
 
-CASES = [a_token_has_an_owner_and_a_creator, the_audit_log_names_the_caller, every_protocol_records_a_use,
+CASES = [a_token_has_an_owner_and_a_creator, the_audit_log_names_the_caller,
+         the_deletions_of_an_operator_are_recorded_but_not_those_of_an_application, every_protocol_records_a_use,
          a_private_api_reports_to_a_stranger_only_that_the_node_is_alive, a_use_outlasts_its_node_and_a_restart_but_not_the_token]
 
 if __name__ == "__main__":

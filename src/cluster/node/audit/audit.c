@@ -27,6 +27,14 @@ struct audit_caller audit_caller_of(const struct access_holder *holder, struct n
                                  address};
 }
 
+bool audit_is_operator(const struct access_holder *holder)
+{
+    return holder != NULL && holder->service.len == 0 &&
+           !access_id_eq(&holder->id, &ACCESS_ANONYMOUS) &&
+           (access_allows_any_name(holder, ACCESS_FLEET) ||
+            access_allows_any_name(holder, ACCESS_PROJECT));
+}
+
 static void write_event(const struct observed_request *record, struct bytes status)
 {
     char ip[NET_IP_TEXT_MAX];

@@ -17,6 +17,11 @@ struct audit_caller {
 /* Describes the holder of a token, which is NULL if ACLs are disabled. Borrows from `holder`. */
 struct audit_caller audit_caller_of(const struct access_holder *holder, struct net_addr address);
 
+/* True for a token that can see deployments or projects, as the contexts of operators can. Its
+ * deletions of keys, znodes, registrations and consumers are recorded. Those of applications are
+ * not, because locks and temporary consumers cause them all the time. `holder` may be NULL. */
+bool audit_is_operator(const struct access_holder *holder);
+
 /* Records a request whose outcome the frontend does not learn. */
 void audit_record(const struct audit_caller *caller, struct bytes protocol, struct bytes target);
 

@@ -267,7 +267,7 @@ bool web_checks_instances(const struct web_ask *request)
 
 /* False for queries, and for the data that applications write. The change history has the keys and
  * registrations among that data. A recursive delete and a node's maintenance mode are
- * administrative, unless a deployed service requests them. */
+ * administrative, unless a deployed service requests them. So is every deletion by an operator. */
 static bool is_administrative_change(const struct web_ask *request)
 {
     const struct web_route *route = request->route;
@@ -283,12 +283,14 @@ static bool is_administrative_change(const struct web_ask *request)
     if (!is_data || bytes_has_prefix(http->path, BYTES_LITERAL("/v1/flotilla/"))) {
         return true;
     }
-    if (!(http->method == HTTP1_METHOD_DELETE && http_query_has(http->query, "recurse")) &&
-        !bytes_eq_str(http->path, "/v1/agent/maintenance")) {
-        return false;
+    const bool is_delete = http->method == HTTP1_METHOD_DELETE;
+    if ((is_delete && http_query_has(http->query, "recurse")) ||
+        bytes_eq_str(http->path, "/v1/agent/maintenance")) {
+        const struct access_holder *who = web_caller(http);
+        return who == NULL || who->service.len == 0;
     }
-    const struct access_holder *who = web_caller(http);
-    return who == NULL || who->service.len == 0;
+    return (is_delete || strstr(route->path, "/deregister") != NULL) &&
+           audit_is_operator(web_caller(http));
 }
 
 static void start_audit_record(const struct web_ask *request)
@@ -308,6 +310,14 @@ static void start_audit_record(const struct web_ask *request)
     }
     audit_observe_request(http, &caller,
                           hides_path ? bytes_of_str(request->route->path) : http->path);
+}
+
+void web_audit_deletion(const struct web_ask *request, struct bytes name)
+{
+    if (audit_is_operator(web_caller(request->http))) {
+        start_audit_record(request);
+        audit_set_detail(request->http, name);
+    }
 }
 
 /* ---- permission checks ----------------------------------------------------------------------- */

@@ -72,6 +72,10 @@ bool web_refuse_access(const struct web_ask *request, enum access_resource resou
 bool web_refuse_access_below(const struct web_ask *request, enum access_resource resource,
                              enum access_level need, struct bytes prefix);
 
+/* Adds a request to the audit log if an operator has sent it, for a deletion that only its body
+ * shows. The record has the last `name` that was passed. */
+void web_audit_deletion(const struct web_ask *request, struct bytes name);
+
 /* Rejects a caller from another machine, and returns true, if this node serves no remote callers
  * until ACLs are bootstrapped. A caller that proves possession of the cluster secret is not
  * rejected. */

@@ -199,15 +199,19 @@ static enum err add_op(struct consul_txn *txn, const json_t *object, struct txn_
     txn->writes_registry = txn->writes_registry || (op->what != TXN_KEY && !txn_op_is_read(op));
     txn->adds_data = txn->adds_data || txn_op_is_set_cas_or_ensure(op) || op->verb == TXN_LOCK;
     if (op->what == TXN_KEY) {
-        return add_key_op(txn, object, op);
-    }
-    if (inner == NULL) {
+        TRY(add_key_op(txn, object, op));
+    } else if (inner == NULL) {
         return err_note_set(note, ERR_REFUSED, "Must provide %s", inner_names[op->what]);
+    } else {
+        TRY(decode_u64(txn, inner, "modifyindex", &op->index));
+        TRY(op->what == TXN_NODE      ? add_node_op(txn, inner, op)
+            : op->what == TXN_SERVICE ? add_service_op(txn, inner, op)
+                                      : add_check_op(txn, inner, op));
     }
-    TRY(decode_u64(txn, inner, "modifyindex", &op->index));
-    return op->what == TXN_NODE      ? add_node_op(txn, inner, op)
-           : op->what == TXN_SERVICE ? add_service_op(txn, inner, op)
-                                     : add_check_op(txn, inner, op);
+    if (bytes_has_prefix(verb, BYTES_LITERAL("delete"))) {
+        web_audit_deletion(txn->ops.ask, op->key.len > 0 ? op->key : op->node);
+    }
+    return ERR_OK;
 }
 
 /* ---- checking whether an operation may run --------------------------------------------------- */

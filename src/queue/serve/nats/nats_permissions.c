@@ -270,22 +270,37 @@ bool nats_may_claim(const struct nats_conn *conn, struct bytes filter)
 
 void nats_audit_api_request(struct nats_conn *conn, struct bytes subject)
 {
-    /* A deployed service may delete messages as a part of its work. */
+    /* Deployed services delete messages as a part of their work, and all applications delete
+     * temporary consumers. */
     static const struct {
         const char *name;
-        bool is_routine_for_services;
-    } ACTIONS[] = {{"CREATE.", false},   {"UPDATE.", false},  {"DELETE.", false},
-                   {"SNAPSHOT.", false}, {"RESTORE.", false}, {"PURGE.", true},
-                   {"MSG.DELETE.", true}};
 
-    const struct bytes prefix = BYTES_LITERAL("$JS.API.STREAM.");
+        enum {
+            OF_ALL,
+            NOT_OF_SERVICES,
+            OF_OPERATORS
+        } recorded;
+    } ACTIONS[] = {{"STREAM.CREATE.", OF_ALL},
+                   {"STREAM.UPDATE.", OF_ALL},
+                   {"STREAM.DELETE.", OF_ALL},
+                   {"STREAM.SNAPSHOT.", OF_ALL},
+                   {"STREAM.RESTORE.", OF_ALL},
+                   {"STREAM.PURGE.", NOT_OF_SERVICES},
+                   {"STREAM.MSG.DELETE.", NOT_OF_SERVICES},
+                   {"CONSUMER.DELETE.", OF_OPERATORS}};
+
+    const struct bytes prefix = BYTES_LITERAL("$JS.API.");
     if (!bytes_has_prefix(subject, prefix)) {
         return;
     }
-    const struct access_holder *holder = nats_conn_acl_token(conn);
     for (size_t i = 0; i < COUNT_OF(ACTIONS); i++) {
-        if (bytes_has_prefix(bytes_from(subject, prefix.len), bytes_of_str(ACTIONS[i].name)) &&
-            !(ACTIONS[i].is_routine_for_services && holder != NULL && holder->service.len > 0)) {
+        if (!bytes_has_prefix(bytes_from(subject, prefix.len), bytes_of_str(ACTIONS[i].name))) {
+            continue;
+        }
+        const struct access_holder *holder = nats_conn_acl_token(conn);
+        const bool is_service = holder != NULL && holder->service.len > 0;
+        if (ACTIONS[i].recorded == OF_OPERATORS ? audit_is_operator(holder)
+                                                : ACTIONS[i].recorded == OF_ALL || !is_service) {
             struct audit_caller caller =
                 audit_caller_of(holder, nats_conn_is_relayed(conn) ? (struct net_addr){.len = 0}
                                                                    : conn->stats.peer);

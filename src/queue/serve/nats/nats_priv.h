@@ -507,7 +507,7 @@ bool nats_may_publish(struct nats_conn *conn, struct bytes subject);
 bool nats_may_claim(const struct nats_conn *conn, struct bytes filter);
 /* True if the client has come through the HTTP API's relay, or its address is unknown. */
 bool nats_conn_is_relayed(const struct nats_conn *conn);
-/* Records a permitted publish to the JetStream API if it administers a stream (audit.h). */
+/* Records a permitted publish to the JetStream API if it is administrative (audit.h). */
 void nats_audit_api_request(struct nats_conn *conn, struct bytes subject);
 /* Records an allowed operation if the default policy deny would reject it. `level` is ACCESS_WRITE
  * for a publish, ACCESS_READ for a subscription, and ACCESS_NONE for the connection itself. */

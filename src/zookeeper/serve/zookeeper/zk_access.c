@@ -6,6 +6,7 @@
  * to a token. The user name is ignored. The ACLs of znodes still apply in addition to these
  * checks, except below the discovery roots (zk_discovery.c). */
 #include "access/access_isolation.h"
+#include "audit/audit.h"
 #include "catalog/instance_access.h"
 #include "clk/clk_now.h"
 #include "token_cache/token_cache_service.h"
@@ -296,6 +297,12 @@ static bool check_and_record(struct zk_conn *conn, const struct jute_request *re
     if (request->path.len > 0 && begin_probe(conn, !may, &probe) &&
         !may_apply(conn, &probe.strict, request, only_reads)) {
         record_denial(conn, &probe, only_reads ? ACCESS_READ : ACCESS_WRITE, request->path);
+    }
+    struct net_addr peer;
+    if (may && request->op == JUTE_DELETE && audit_is_operator(who)) {
+        const struct audit_caller caller = audit_caller_of(
+            who, conn_peer_addr(&conn->net, &peer) == ERR_OK ? peer : (struct net_addr){.len = 0});
+        audit_record(&caller, BYTES_LITERAL("ZooKeeper"), request->path);
     }
     return may;
 }
