@@ -11,7 +11,7 @@ rows = [
   {'layer': 'core', 'names': ['fleet', 'lifecycle', 'rollout', 'rollout_order', 'rollout_sidecar', 'rollout_anonymous',
     'scale', 'secret_store'], 'with': core_rigs,
     'timeout': 180},
-  {'layer': 'core', 'names': ['eviction', 'manifest_env', 'manifest_project', 'rollout_mass_failure']},
+  {'layer': 'core', 'names': ['eviction', 'manifest_env', 'manifest_password', 'manifest_project', 'rollout_mass_failure']},
   {'layer': 'lib', 'names': ['image_config', 'shell_command', 'stack_trace', 'stop_order']},
   {'layer': 'io', 'names': ['volume'], 'timeout': 180},
   {'layer': 'io', 'names': ['artifact'], 'timeout': 180,

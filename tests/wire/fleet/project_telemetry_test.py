@@ -22,6 +22,7 @@ from rig import check, run_cases, wait_until  # noqa: E402
 from websocket_frames import read_frame  # noqa: E402
 
 PASSWORD = 'hunter"2/secret'
+PLAIN_TOKEN = "hunter-in-the-file-1"
 STAGING = "shop-staging-orders"
 # Serves metrics, and sends one syslog message over its own connection.
 APPLICATION = r"""
@@ -36,7 +37,7 @@ class Page(http.server.BaseHTTPRequestHandler):
         self.wfile.write(PAGE)
     def log_message(self, *args):
         pass
-print("output of", os.environ["SERVICE"], flush=True)
+print("output of", os.environ["SERVICE"], os.environ["API_TOKEN"], flush=True)
 connection = socket.create_connection(("127.0.0.1", int(os.environ["SYSLOG"])))
 http.server.HTTPServer(("127.0.0.1", int(os.environ["PORT"])), Page).serve_forever()
 """
@@ -69,7 +70,8 @@ class Site:
         self.must("POST", "/v1/fleet/deploy", {
             "name": name, "project": project, "short_name": name.removeprefix(project + "-"), **({"isolated": True} if isolated else {}),
             "run": f"exec {python} -ESc {shlex.quote(APPLICATION)}", "metrics": "/metrics", "rollout": AT_ONCE, "stop": {"delay": "0s"},
-            "env": {"SYSLOG": str(self.syslog), "PASSWORD": f"secret:{project}/db", "PIN": f"secret:{project}/pin"}, **keys})
+            "env": {"SYSLOG": str(self.syslog), "API_TOKEN": PLAIN_TOKEN,
+                    "PASSWORD": f"secret:{project}/db", "PIN": f"secret:{project}/pin"}, **keys})
         pid = wait_until(f"{name} is ready", lambda: next((one["pid"] for one in self.instances(name) if one["state"] == "ready"), None), 60)
         self.env[name] = dict(item.split("=", 1) for item in pathlib.Path(f"/proc/{pid}/environ").read_text().split("\0") if item)
 
@@ -251,7 +253,7 @@ def secrets_are_masked_also_after_a_restart() -> None:
         trace = os.urandom(16).hex()
         headers, token = site.credentials(service)
         site.push_span(service, trace, name=f"GET {PASSWORD}", attributes=attributes(
-            {"url": "/?p=" + urllib.parse.quote(PASSWORD, safe=""), "plain": PASSWORD, "pin": 975318642, "token": token["X-Consul-Token"]}))
+            {"url": "/?p=" + urllib.parse.quote(PASSWORD, safe=""), "plain": PASSWORD, "of_the_file": PLAIN_TOKEN, "pin": 975318642, "token": token["X-Consul-Token"]}))
         site.push("/api/v2/spans", [{"traceId": trace, "id": "1" * 16, "timestamp": time.time_ns() // 1000, "tags": {"zipkin": PASSWORD}}], headers)
         site.push("/v1/logs", {"resourceLogs": [{"scopeLogs": [{"logRecords": [
             {"body": {"stringValue": f"{trace} {PASSWORD}"}, "attributes": attributes({"password": PASSWORD})}]}]}]}, headers)

@@ -4,6 +4,7 @@
 #include "level/level.h"
 #include "manifest/manifest_container.h"
 #include "manifest/manifest_env.h"
+#include "manifest/manifest_password.h"
 #include "manifest/manifest_project.h"
 #include "mem/mem.h"
 #include "secret_manager/secret_manager.h"
@@ -364,6 +365,17 @@ static enum err add_manifest_variables(struct launch_context *launch, struct tab
     return ERR_OK;
 }
 
+/* A release at the limit of its variables must still start. */
+static void add_mask_of_plain_passwords(struct launch_context *launch)
+{
+    struct buf passwords;
+    manifest_list_plain_passwords(&launch->it->manifest, &passwords);
+    if (passwords.len > 0 && launch->size + passwords.len <= INSTANCE_ENVIRONMENT_MAX) {
+        add_variable(launch, BYTES_LITERAL("FLOTILLA_MASK"), buf_bytes(&passwords), SHIM_MASK);
+    }
+    buf_done(&passwords);
+}
+
 static bool has_references(const struct manifest *m, struct bytes value)
 {
     return !bytes_has_prefix(value, MANIFEST_SECRET) &&
@@ -621,7 +633,9 @@ static enum err build_instance_env_variables(void *context, struct table_txn *tx
         add_token_variables(launch, txn);
     }
     TRY(launch->err);
-    return expand_env_values(launch);
+    TRY(expand_env_values(launch));
+    add_mask_of_plain_passwords(launch);
+    return ERR_OK;
 }
 
 /* ---- starting -------------------------------------------------------------------------------- */

@@ -3,6 +3,7 @@
 
 #include "ingest/ingest_service.h"
 #include "level/level_upgrade.h"
+#include "manifest/manifest_password.h"
 #include "secret_manager/secret_manager.h"
 #include "secret_store/secret_store.h"
 #include "service_file/span_destination.h"
@@ -254,6 +255,24 @@ static void write_pinned_secrets(const struct supervised_instance *it, struct ta
     buf_done(&value);
 }
 
+/* Decodes the release's own manifest, because an adopted instance does not have one yet. */
+static void write_plain_passwords(struct bytes encoded_manifest, struct writer *to)
+{
+    struct manifest manifest;
+    struct arena arena;
+    struct buf passwords = {0};
+    const char *reason = NULL;
+    manifest_arena_init(&arena);
+    if (manifest_load(encoded_manifest, &arena, &manifest, &reason) == ERR_OK) {
+        manifest_list_plain_passwords(&manifest, &passwords);
+    }
+    if (passwords.len > 0) {
+        write_blob(to, buf_bytes(&passwords));
+    }
+    buf_done(&passwords);
+    arena_done(&arena);
+}
+
 void supervised_mask_secrets_in_telemetry(struct supervised_instance *it, struct table_txn *txn)
 {
     static const struct ingest_secret_finder FINDER = {create_redactor, find_secrets,
@@ -264,6 +283,7 @@ void supervised_mask_secrets_in_telemetry(struct supervised_instance *it, struct
     struct writer to = writer_of(&values);
     if (fleet_get_row(txn, FLEET_RELEASE, name, it->memo.release, &row) == ERR_OK) {
         write_pinned_secrets(it, txn, row.release.secrets, &to);
+        write_plain_passwords(row.release.manifest, &to);
     }
     struct service_identity identity = {0};
     char token[ACCESS_ID_TEXT];

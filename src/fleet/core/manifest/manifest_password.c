@@ -1,0 +1,101 @@
+/* Recognizes passwords by the names in front of them. See manifest_password.h. */
+#include "manifest/manifest_password.h"
+
+#include "check/check.h"
+
+enum {
+    PASSWORD_BYTES_MIN = 9,
+    LIST_BYTES_MAX = 64 * 1024
+};
+
+/* Like strspn if `is_in_set` is true, and like strcspn otherwise. */
+static size_t count_leading(struct bytes text, const char *set, bool is_in_set)
+{
+    size_t len = 0;
+    while (len < text.len && (strchr(set, text.data[len]) != NULL) == is_in_set) {
+        len++;
+    }
+    return len;
+}
+
+static bool is_password_name(struct bytes name)
+{
+    static const char *const ENDINGS[] = {
+        "password", "passwd",  "_pass",   "-pass",  ".pass",      "requirepass", "secret",
+        "token",    "api_key", "api-key", "apikey", "secret_key", "secret-key",  "access_key"};
+    for (size_t i = 0; i < COUNT_OF(ENDINGS); i++) {
+        const struct bytes ending = bytes_of_str(ENDINGS[i]);
+        if (name.len >= ending.len &&
+            bytes_eq_nocase(bytes_from(name, name.len - ending.len), ending)) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* Skips references, paths and options, which only stand where a password could. */
+static void add_password(struct bytes value, struct buf *list)
+{
+    if (value.len >= PASSWORD_BYTES_MIN && value.len < list->max - list->len &&
+        count_leading(value, "abcdefghijklmnopqrstuvwxyz-_", true) < value.len &&
+        count_leading(value, "$/-", true) == 0 && !bytes_has_prefix(value, MANIFEST_SECRET)) {
+        CHECK_OK(buf_append(list, value));
+        CHECK_OK(buf_append(list, BYTES_LITERAL("\n")));
+    }
+}
+
+static void add_password_of_url(struct bytes word, struct buf *list)
+{
+    const uint8_t *slashes = memmem(word.data, word.len, "://", 3);
+    if (slashes != NULL) {
+        struct bytes authority = bytes_from(word, (size_t)(slashes - word.data) + 3);
+        authority.len = bytes_find(authority, '/');
+        const size_t colon = bytes_find(authority, ':');
+        const size_t at = bytes_find(authority, '@');
+        if (colon < at && at < authority.len) {
+            add_password(bytes_from(bytes_of(authority.data, at), colon + 1), list);
+        }
+    }
+}
+
+/* Searches a command line, a URL or a connection string. `*follows_option` says whether the
+ * previous word was an option such as --password, also across calls. */
+static void add_passwords_in_text(struct bytes text, bool *follows_option, struct buf *list)
+{
+    static const char SEPARATORS[] = " \t\n\"'&;?";
+    while ((text = bytes_from(text, count_leading(text, SEPARATORS, true))).len > 0) {
+        const struct bytes word = bytes_of(text.data, count_leading(text, SEPARATORS, false));
+        const size_t equals = bytes_find(word, '=');
+        const bool is_named = is_password_name(bytes_of(word.data, equals));
+        if (*follows_option) {
+            add_password(word, list);
+        } else if (is_named && equals < word.len) {
+            add_password(bytes_from(word, equals + 1), list);
+        } else {
+            add_password_of_url(word, list);
+        }
+        *follows_option = is_named && equals + 1 >= word.len && word.data[0] == '-';
+        text = bytes_from(text, word.len);
+    }
+}
+
+void manifest_list_plain_passwords(const struct manifest *manifest, struct buf *ret_list)
+{
+    const struct shape_list commands[] = {manifest->container.entrypoint, manifest->container.args};
+    bool follows_option = false;
+    buf_init(ret_list, LIST_BYTES_MAX);
+    for (size_t k = 0; k < COUNT_OF(commands); k++) {
+        for (uint32_t i = 0; i < commands[k].count; i++) {
+            add_passwords_in_text(commands[k].at[i].name, &follows_option, ret_list);
+        }
+    }
+    add_passwords_in_text(manifest->run, &(bool){false}, ret_list);
+    for (uint32_t i = 0; i < manifest->env.count; i++) {
+        const struct shape_item *variable = &manifest->env.at[i];
+        if (is_password_name(variable->name)) {
+            add_password(variable->text, ret_list);
+        } else {
+            add_passwords_in_text(variable->text, &(bool){false}, ret_list);
+        }
+    }
+}
