@@ -1,5 +1,6 @@
 #!/bin/sh
 # Runs in an instance for "flotilla connect", and prints the scheme, user, password and database of its URL.
+# A NUL byte ends each of them.
 get() { printenv "$1" || { file=$(printenv "$1_FILE") && cat "$file"; }; }
 if [ -n "$PG_MAJOR" ] || [ "$PORT" = 5432 ]; then
     user=$(get POSTGRES_USER || echo postgres)
@@ -10,4 +11,4 @@ elif [ -n "$MARIADB_VERSION$MYSQL_VERSION" ] || [ "$PORT" = 3306 ]; then
 elif [ -n "$REDIS_VERSION$VALKEY_VERSION" ] || [ "$PORT" = 6379 ]; then
     set -- redis "${REDISCLI_AUTH:+default}" "$REDISCLI_AUTH" ""
 fi
-printf '%s\n' "$@"
+printf '%s\000' "$@"

@@ -9,6 +9,7 @@ import tempfile
 from typing import Any
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / "lib"))
+import limits  # noqa: E402
 import rig  # noqa: E402
 from rig import check  # noqa: E402
 
@@ -107,6 +108,8 @@ def a_rejected_command_leaves_the_file_unchanged() -> None:
             (ONE_SERVICE, ["oracle"], 2, "use postgres, mysql"), (ONE_SERVICE, ["redis", "web"], 1, "already has a service named web"),
             (ONE_SERVICE, ["redis", "A B"], 2, "not valid"), (ONE_SERVICE, ["redis", "--for", "api"], 2, 'no service "api"'),
             (ONE_SERVICE, ["redis", "--version", "7\nuser: root"], 2, "--version takes"), ("name: web\nrnu: x\n", ["redis"], 1, "line 2"),
+            (f"name: {'w' * 60}\nrun: x\n", ["redis"], 2, "exceeds the limit of 63"),
+            (ONE_SERVICE + "#" * limits.value("ADD_FILE_MAX"), ["redis"], 1, "exceeds the limit of 16 MiB"),
             ('{"name": "web", "run": "x"}', ["redis"], 1, "add the printed lines")):
         project = Project(text)
         output = project.run("add", *args, code=code)

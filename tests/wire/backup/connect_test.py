@@ -23,7 +23,7 @@ class Echo(socketserver.StreamRequestHandler):
         for line in self.rfile:
             self.wfile.write(line)
 socketserver.ThreadingTCPServer((os.environ["HOST"], int(os.environ["PORT"])), Echo).serve_forever()'"""
-SERVICE = {"run": ECHO, "isolated": True, "env": {"PG_MAJOR": "1", "POSTGRES_PASSWORD": "a/b@c"}, "rollout": {"watch": "off", "healthy": "0s"}}
+SERVICE = {"run": ECHO, "isolated": True, "env": {"PG_MAJOR": "1", "POSTGRES_PASSWORD": "a/b@\nc"}, "rollout": {"watch": "off", "healthy": "0s"}}
 
 
 def echo(connection: socket.socket, line: bytes) -> None:
@@ -34,8 +34,11 @@ def echo(connection: socket.socket, line: bytes) -> None:
 
 def a_token_connects_to_its_own_project_only_and_is_audited() -> None:
     with SecuredNode(PROGRAM) as site, contextlib.ExitStack() as stack:
-        for project in ("shop", "blog"):
-            site.deploy("db", {**SERVICE, "project": project})
+        site.deploy("db", {**SERVICE, "project": "shop"})
+        # The other parts of the URL, and the NUL byte after each part, take 30 bytes.
+        password = "p" * (limits.value("CONNECT_CREDENTIALS_MAX") - 29)
+        site.deploy("db", {**SERVICE, "project": "blog", "env": {"PG_MAJOR": "1", "POSTGRES_PASSWORD": password}})
+        check("exceed the limit" in site.run("connect", "blog/db", code=1), "a password that is too long was cut")
         site.enable_acls()
         own = site.export("--access", "deploy", "--project", "shop")
         site.run("connect", "blog/db", context=own["context"], code=1)
@@ -48,7 +51,7 @@ def a_token_connects_to_its_own_project_only_and_is_audited() -> None:
         assert process.stdout is not None
         url = process.stdout.readline().strip()
         address = ("127.0.0.1", urllib.parse.urlsplit(url).port or 0)
-        check(url == f"postgresql://postgres:a%2Fb%40c@127.0.0.1:{address[1]}/postgres", url)
+        check(url == f"postgresql://postgres:a%2Fb%40%0Ac@127.0.0.1:{address[1]}/postgres", url)
         connections = []
         for _ in range(limits.value("CONNECT_CONNECTIONS_MAX")):
             connections.append(stack.enter_context(socket.create_connection(address, 60)))

@@ -23,6 +23,8 @@ enum {
     /* Limit (count): The connections that `flotilla connect` relays at once. Further connections
      * wait. */
     CONNECT_CONNECTIONS_MAX = 16,
+    /* Limit (bytes): The parts of the URL that `flotilla connect` reads from an instance. */
+    CONNECT_CREDENTIALS_MAX = 64 * 1024,
     CONNECT_REAP_MS = 200
 };
 
@@ -311,6 +313,8 @@ static int read_credentials(const struct cli_work *work, struct buf *to)
 {
     struct tunnel_client *tunnel = NULL;
     uint32_t node = 0;
+    bool has_exited = false;
+    enum err err = ERR_OK;
     struct buf bytes;
     buf_init(&bytes, 2 * (size_t)EXEC_FRAME_MAX);
     struct writer w = writer_of(&bytes);
@@ -329,8 +333,9 @@ static int read_credentials(const struct cli_work *work, struct buf *to)
         (void)poll(&(struct pollfd){tunnel_client_fd(tunnel), POLLIN, 0}, 1, -1);
         is_open = exec_receive(tunnel_client_fd(tunnel), &bytes);
         for (struct exec_frame frame; exec_frame_peek(buf_bytes(&bytes), &frame);) {
-            is_open = is_open && frame.type != EXEC_EXIT &&
-                      (frame.type != EXEC_STDOUT || buf_append(to, frame.body) == ERR_OK);
+            err = err == ERR_OK && frame.type == EXEC_STDOUT ? buf_append(to, frame.body) : err;
+            has_exited = has_exited || frame.type == EXEC_EXIT;
+            is_open = is_open && !has_exited && err == ERR_OK;
             buf_consume(&bytes, EXEC_HEAD_BYTES + frame.body.len);
         }
     }
@@ -338,13 +343,22 @@ static int read_credentials(const struct cli_work *work, struct buf *to)
         tunnel_client_abort(tunnel);
     }
     buf_done(&bytes);
-    return code;
+    CLIENT_TRY(code);
+    if (err != ERR_OK) {
+        return client_fail(&work->client, CLIENT_FAILED,
+                           "the user, password and database of %s exceed the limit of %zu bytes",
+                           work->words.at[0], to->max);
+    }
+    return has_exited ? CLIENT_OK
+                      : client_fail(&work->client, CLIENT_FAILED,
+                                    "the connection to %s ended early; see flotilla ps",
+                                    work->words.at[0]);
 }
 
-/* Removes the first line from `*rest`. Unless it is empty, prints it percent-encoded. */
+/* Removes the first field from `*rest`. Unless it is empty, prints it percent-encoded. */
 static bool print_url_part(struct bytes *rest, const char *before)
 {
-    const size_t len = bytes_find(*rest, '\n');
+    const size_t len = bytes_find(*rest, '\0');
     for (size_t i = 0; i < len; i++) {
         const uint8_t c = rest->data[i];
         const bool is_plain = ((c | 0x20) >= 'a' && (c | 0x20) <= 'z') || text_is_digit(c) ||
@@ -437,7 +451,7 @@ int cli_fleet_connect(const struct cli_call *call)
         return client_next(client_fail(&work.client, CLIENT_FAILED, "%s", note.text),
                            "choose another port, or leave it out to get a free one");
     }
-    buf_init(&credentials, EXEC_FRAME_MAX);
+    buf_init(&credentials, CONNECT_CREDENTIALS_MAX);
     code = read_credentials(&work, &credentials);
     if (code == CLIENT_OK) {
         print_url(buf_bytes(&credentials), &addr);

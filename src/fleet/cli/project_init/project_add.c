@@ -19,6 +19,7 @@
 #define DJANGO_PACKAGES "--with django gunicorn whitenoise"
 
 enum {
+    /* Limit (bytes): A service file that `flotilla add` changes. */
     ADD_FILE_MAX = 16 * 1024 * 1024
 };
 
@@ -75,6 +76,15 @@ static struct bytes find_variable(const struct manifest *m, const char *name)
     return BYTES_LITERAL("");
 }
 
+static const char *explain_failure(enum err err, struct err_note *note, const char *otherwise)
+{
+    if (err == ERR_FULL && note->text[0] == '\0') {
+        (void)err_note_set(note, err, "the text exceeds the limit of %d MiB", ADD_FILE_MAX >> 20);
+    }
+    text_hide_controls((uint8_t *)note->text, strlen(note->text));
+    return note->text[0] != '\0' ? note->text : otherwise;
+}
+
 static int read_service_file(struct addition *a)
 {
     struct err_note note = {{0}};
@@ -95,12 +105,11 @@ static int read_service_file(struct addition *a)
         err = buf_printf(&a->text, "\n");
     }
     err = err == ERR_OK ? doc_services(buf_bytes(&a->text), &a->arena, &a->before, &note) : err;
-    text_hide_controls((uint8_t *)note.text, strlen(note.text));
     if (err == ERR_OK) {
         return CLIENT_OK;
     }
     (void)client_fail(a->project.client, CLIENT_FAILED, "%s: %s", a->options.file,
-                      note.text[0] != '\0' ? note.text : err_text(err));
+                      explain_failure(err, &note, err_text(err)));
     return client_next(CLIENT_FAILED, is_read ? "correct the file, and run the command again"
                                               : "create a service file with flotilla init");
 }
@@ -132,16 +141,23 @@ static int choose_users(struct addition *a)
 static int choose_name(struct addition *a, const char *given)
 {
     const struct manifest *first = &a->before.at->manifest;
-    const int prefix_len = first->project.len == 0 ? (int)min_u64(first->name.len, 32) : 0;
+    const int prefix_len = first->project.len == 0 ? (int)first->name.len : 0;
     char *name = a->project.name;
-    (void)snprintf(name, sizeof(a->project.name), "%.*s%s%s", prefix_len,
-                   (const char *)first->name.data, prefix_len > 0 ? "-" : "", a->kind->name);
     const char *fault = given != NULL ? manifest_validate_name(bytes_of_str(given)) : NULL;
     if (fault != NULL) {
         return cli_usage(a->call, "the name is not valid: %s", fault);
     }
-    if (given != NULL) {
-        (void)snprintf(name, sizeof(a->project.name), "%s", given);
+    const int len = given != NULL ? snprintf(name, sizeof(a->project.name), "%s", given)
+                                  : snprintf(name, sizeof(a->project.name), "%.*s%s%s", prefix_len,
+                                             (const char *)first->name.data,
+                                             prefix_len > 0 ? "-" : "", a->kind->name);
+    const size_t volume_len = first->project.len + (first->project.len > 0) + (size_t)len +
+                              strlen(a->options.is_replicated ? "-b-data" : "-data");
+    if (volume_len > MANIFEST_NAME_MAX) {
+        return cli_usage(a->call,
+                         "the name of the database's volume would have %zu characters, which "
+                         "exceeds the limit of %d: choose a shorter name with flotilla add %s NAME",
+                         volume_len, MANIFEST_NAME_MAX, a->kind->program);
     }
     if (find_service_index(&a->before, bytes_of_str(name)) < a->before.count) {
         (void)client_fail(a->project.client, CLIENT_FAILED, "%s already has a service named %s",
@@ -331,11 +347,11 @@ static int add_database(struct addition *a, const char *name)
     CLIENT_TRY(choose_users(a));
     CLIENT_TRY(choose_name(a, name));
     CLIENT_TRY(expand_entries(a));
-    if (edit_text(a, &note) != ERR_OK) {
-        text_hide_controls((uint8_t *)note.text, strlen(note.text));
+    const enum err err = edit_text(a, &note);
+    if (err != ERR_OK) {
         (void)client_fail(a->project.client, CLIENT_FAILED, "%s was not changed: %s",
                           a->options.file,
-                          note.text[0] != '\0' ? note.text : "its YAML style cannot be edited");
+                          explain_failure(err, &note, "its YAML style cannot be edited"));
         (void)printf("%.*s", BYTES_PRINT(buf_bytes(&a->entries)));
         return client_next(CLIENT_FAILED,
                            "add the printed lines under \"services\", and %s to the \"needs\" of "
