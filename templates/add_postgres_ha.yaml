@@ -12,6 +12,8 @@
     SPRING_DATASOURCE_URL: jdbc:postgresql://{{address}}/app
     SPRING_DATASOURCE_USERNAME: app
     SPRING_DATASOURCE_PASSWORD: secret:{{name}}-password
+  # flotilla connect prints these in its URL.
+  env: {POSTGRES_USER: app, POSTGRES_PASSWORD: 'secret:{{name}}-password'}
   health: {ready: {run: 'wget -q -O /dev/null http://127.0.0.1:8008/ready', every: 5s, fails: 12}}
   rollout: {steps: none, watch: off}
   run: |
@@ -43,7 +45,7 @@
       monitor fail unless { nbsrv(primary) eq 1 }
     END
     exec haproxy -db -f /tmp/haproxy.cfg
-# The backups of this member's volume have the whole database, and a restore of that volume applies to all members.
+# The backups of this member's volume have the whole database. While this member is down, another one takes the dump.
 {{name}}-a: &{{name}}-member
   image: ghcr.io/zalando/spilo-17:4.0-p3
   port: 5432
@@ -62,6 +64,7 @@
     PGDATA: /var/lib/postgresql/pgdata
     PGHOST: /tmp
     PGUSER: app
+    POSTGRES_USER: app
     POSTGRES_PASSWORD: secret:{{name}}-password
     PATRONI_RESTAPI_USERNAME: patroni
     PATRONI_RESTAPI_PASSWORD: secret:{{name}}-patroni-password
@@ -93,52 +96,54 @@
       exec postgres -h 0.0.0.0 -k /tmp
     fi
 
-    # This key holds ID:NODE. ID is the system identifier of the group's database, and the scope of Patroni's keys.
-    # NODE is the first member's node. A project that is created again has a new password, and so a new key.
-    key=$KEYS/current-$(echo "$POSTGRES_PASSWORD" | sha256sum | cut -c 1-8)
-    consul() { curl -s -m 5 -H "X-Consul-Token: $CONSUL_HTTP_TOKEN" "$@" "http://$CONSUL_ADDR/v1/kv/$key?raw"; }
-    read_key() {
-      reply=$(consul -w ' %{http_code}') && case $reply in *' 200') echo "${reply% *}" ;; *) [ "${reply##* }" = 404 ] ;; esac
+    # The key "current" has the system identifier of the group's database, which is also the scope of Patroni's keys.
+    # A key for each member has the identifier that the member used last. A project that is created again has a new
+    # password, and so new keys.
+    keys=$KEYS/id-$(echo "$POSTGRES_PASSWORD" | sha256sum | cut -c 1-8)
+    consul() { key=$1; shift; curl -s -m 5 -H "X-Consul-Token: $CONSUL_HTTP_TOKEN" "$@" "http://$CONSUL_ADDR/v1/kv/$keys/$key?raw"; }
+    get() {
+      until reply=$(consul "$1" -w ' %{http_code}') && case $reply in *' 200' | *' 404') ;; *) false ;; esac; do sleep 1; done
+      case $reply in *' 200') echo "${reply% *}" ;; esac
     }
-    another_is() {
+    put() { until consul "$1" -f -o /dev/null -X PUT -d "$2"; do sleep 1; done; }
+    another_runs() {
       for other in {{name}}-a {{name}}-b {{name}}-c; do
-        [ $other != "$MEMBER" ] && curl -fs -m 2 -o /dev/null "http://$other:8008/$1" && return
+        [ $other != "$MEMBER" ] && curl -fs -m 2 -o /dev/null "http://$other:8008/health" && return
       done
       return 1
     }
-    until current=$(read_key); do sleep 1; done
-    own=$(identify) id=${current%:*} deadline=$(($(date +%s) + 60))
-    if [ "$MEMBER" = {{name}}-a ] && [ -z "$own$id" ]; then
-      initialize
-      own=$(identify)
-    fi
-    until [ -n "$own" ] || another_is health; do
-      [ "$(date +%s)" -lt $deadline ] ||
-        fail "No member with data is running. Start one, or restore a backup. To start empty, run: flotilla kv delete $key"
-      sleep 1
-    done
-    if [ "$MEMBER" = {{name}}-a ] && [ -n "$own" ] && [ -n "$id" ] && [ "$own" != "$id" ]; then
-      if [ "${current#*:}" != "$NODE" ] && another_is health; then
-        echo "The backup has replaced a lost machine, and the group has newer data. Restore again to go back to the backup."
-      else
+    id=$(get current) last=$(get "$MEMBER") deadline=$(($(date +%s) + 60))
+    [ "$MEMBER" != {{name}}-a ] || [ -n "$id$(identify)" ] || initialize
+    own=$(identify)
+    if [ -n "$own" ] && [ "$own" != "$id" ]; then
+      # An identifier begins with the time at which the database was created.
+      newest=$(printf '%s\n' "$own" "$id" | sort -n | tail -n 1)
+      if [ -z "$id" ] || [ "$last" = "$id" ] || { [ "$own" != "$last" ] && [ "$own" = "$newest" ]; }; then
+        # The database is new, or a restore has replaced this member's volume.
+        put current "$own"
         id=$own
+      else
+        echo "The database was restored without this member. Its old data stays in $PWD/replaced for a week."
+        rm -rf replaced
+        touch pgdata
+        mv pgdata replaced
+        own=
       fi
     fi
-    id=${id:-$own}
-    [ -n "$id" ] || fail "The key $key is missing. Restart {{name}}-a."
-
-    # A member keeps a replaced database for a week, so that a restore can be undone.
-    if [ "$own" != "$id" ]; then
-      [ ! -d pgdata ] || { rm -rf "replaced-$own"; touch pgdata; mv pgdata "replaced-$own"; }
-      [ ! -d "replaced-$id" ] || mv "replaced-$id" pgdata
+    if [ -z "$own" ]; then
+      until another_runs; do
+        [ "$(date +%s)" -lt $deadline ] ||
+          fail "No member with data is running. Start one, or restore a backup. To start empty, run: flotilla kv delete $keys/current"
+        sleep 1
+      done
+      id=$(get current)
+      [ -n "$id" ] || fail "The key $keys/current is missing. Restart a member that has data."
     fi
-    if [ "$MEMBER" = {{name}}-a ]; then
-      until consul -f -o /dev/null -X PUT -d "$id:$NODE"; do sleep 1; done
-      while [ "$id" != "${current%:*}" ] && [ -n "$current" ] && another_is primary; do sleep 1; done
-    fi
+    put "$MEMBER" "$id"
     while sleep 2; do
-      find . -maxdepth 1 -name 'replaced-*' -mtime +7 -exec rm -rf {} + || true
-      current=$(read_key) && [ -n "$current" ] && [ "${current%:*}" != "$id" ] && kill $$ && break
+      find . -maxdepth 1 -name replaced -mtime +7 -exec rm -rf {} + || true
+      current=$(get current)
+      [ "${current:-$id}" = "$id" ] || { kill $$; break; }
     done &
 
     cat >/tmp/patroni.yaml <<END
@@ -178,10 +183,10 @@
   after: {{name}}-a
   volumes: ['{{name}}-b-data:/var/lib/postgresql']
   env: {<<: *{{name}}-env, MEMBER: {{name}}-b}
-  backup: {skip: true}
+  backup: {<<: *{{name}}-backup, skip: true}
 {{name}}-c:
   <<: *{{name}}-member
   after: {{name}}-b
   volumes: ['{{name}}-c-data:/var/lib/postgresql']
   env: {<<: *{{name}}-env, MEMBER: {{name}}-c}
-  backup: {skip: true}
+  backup: {<<: *{{name}}-backup, skip: true}

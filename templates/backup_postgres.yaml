@@ -1,4 +1,5 @@
 backup:
+{{?keys}}  &{{name}}-backup
   covers: [.]
   # The dump has all databases and roles.
   dump: |

@@ -22,13 +22,15 @@ ROOT = pathlib.Path(__file__).resolve().parents[2]
 sys.path.insert(0, str(ROOT / "tests/lib"))
 import database_images  # noqa: E402
 import images  # noqa: E402
+import production  # noqa: E402
 from machines import run  # noqa: E402
 from production import Machine, Production, missing_requirement  # noqa: E402
 from rig import check, wait_until  # noqa: E402
 
 LIMIT_S = 300
 FAILOVER_LIMIT_S = 30
-STEPS = ["server_restart", "switchover", "partition", "machine_loss", "replacement", "verification", "dropped_table", "release", "environment"]
+STEPS = ["server_restart", "switchover", "partition", "machine_loss", "connection", "verification", "dropped_table_without_second_member", "dropped_table",
+         "dropped_table_without_first_member", "replacement", "release", "environment"]
 PATRONI_MODULES = ("patroni", "consul", "psycopg2", "psutil", "yaml", "click", "dateutil", "prettytable", "wcwidth", "urllib3", "requests", "idna",
                    "certifi", "chardet", "charset_normalizer", "six.py", "cdiff.py")
 SERVICE_FILE = """project: shop
@@ -65,6 +67,7 @@ class Database:
     def __init__(self, site: Production, directory: pathlib.Path) -> None:
         self.site, self.directory = site, directory
         self.forgotten = 0  # the outcomes before a restore
+        self.orders = 0  # the rows of that table in the newest backup
 
     def shell(self, line: str, expected: int | None = 0) -> str:
         return str(self.site.operator.sh(f"cd shop; {line}", expected))
@@ -179,25 +182,79 @@ class Database:
         self.site.cluster_up(*self.site.running())
         wait_until("db-a has a new node", lambda: self.volumes()["db-a"].get("node") == f"n{len(self.site.machines)}", LIMIT_S, 1)
 
+    def connection(self) -> None:
+        output = self.shell("mkfifo url; flotilla connect db >url & trap 'kill $!; rm url' EXIT; psql \"$(head -n 1 url)\" -XAtc 'SELECT pg_is_in_recovery()'")
+        check(output.split()[0] == "f", output)
+
     def verification(self) -> None:
+        """A row that violates its table's constraint is dumped, but does not load."""
+        self.sql("CREATE FUNCTION valid() RETURNS bool RETURN true; CREATE TABLE broken (id int CHECK (valid())); INSERT INTO broken VALUES (1); "
+                 "CREATE OR REPLACE FUNCTION valid() RETURNS bool RETURN false")
         self.site.flotilla("backups", "now")
+        output = self.site.flotilla("backups", "verify", "db", expected=1)
+        check(re.search("shop-db-data: failed: .*violates check constraint", output), output)
+        self.sql("DROP TABLE broken; DROP FUNCTION valid")
+        self.back_up_orders()
         output = self.site.flotilla("backups", "verify")
-        check(re.search(r"The server has [1-9]\d* rows", output), output)
+        check("shop-db-data: passed" in output, output)
+
+    def back_up_orders(self) -> str:
+        self.orders += 1000
+        self.sql(f"DROP TABLE IF EXISTS orders, later; CREATE TABLE orders AS SELECT generate_series(1, {self.orders}) AS id")
+        return str(self.site.flotilla("backups", "now"))
+
+    def require_backup(self) -> None:
+        if self.orders == 0:
+            self.back_up_orders()
+
+    def drop_and_restore_orders(self) -> None:
+        self.sql("DROP TABLE orders; CREATE TABLE later AS SELECT 7 AS id")
+        print(self.site.flotilla("backups", "restore", "db", "--yes"), flush=True)
+        self.forgotten = len(self.outcomes())
+        check(self.sql("SELECT count(*) FROM orders") == [str(self.orders)], "the restore has not brought back the table")
+        self.wait_for_commits()
+
+    def check_orders_of_members(self) -> None:
+        self.wait_settled()
+        for member in self.volumes():
+            check(self.shell(f"flotilla exec {member} -- psql -XAtc 'SELECT count(*) FROM orders'").split() == [str(self.orders)], f"{member} lacks the table")
+        check(len({volume["node"] for volume in self.volumes().values()}) == 3, "two members share a node")
 
     def dropped_table(self) -> None:
-        self.sql("CREATE TABLE orders AS SELECT generate_series(1, 1000) AS id")
-        self.site.flotilla("backups", "now")
-        self.sql("DROP TABLE orders; CREATE TABLE later AS SELECT 7 AS id")
-        self.site.flotilla("backups", "restore", "shop/db-a", "--yes")
-        self.wait_settled()
-        self.wait_for_commits()
-        for member in self.volumes():
-            check(self.shell(f"flotilla exec {member} -- psql -XAtc 'SELECT sum(id) FROM orders'").split() == ["500500"], f"{member} lacks the table")
-        self.site.flotilla("backups", "undo", "shop/db-a", "--yes")
-        self.wait_settled()
+        self.require_backup()
+        self.drop_and_restore_orders()
+        self.check_orders_of_members()
+        self.site.flotilla("backups", "undo", "db", "--yes")
+        self.forgotten = len(self.outcomes())
         self.wait_for_commits()
         check(self.sql("SELECT id FROM later") == ["7"], "the undo has not brought back the newer table")
-        self.forgotten = len(self.outcomes())
+
+    def power_off(self, member: str) -> Machine:
+        machine = self.machine_of(member)
+        machine.power_off()
+        self.wait_for_commits()
+        wait_until("the node is unreachable", lambda: self.volumes()[member]["state"] == "node_unreachable", LIMIT_S, 1)
+        return machine
+
+    def dropped_table_without_first_member(self) -> None:
+        machine = self.power_off("db-a")
+        output = self.back_up_orders()
+        check("takes the dump in place of" in output, output)
+        output = self.site.flotilla("backups", "verify", "db")
+        check("shop-db-data: passed" in output, output)
+        self.drop_and_restore_orders()
+        machine.boot()
+        self.site.wait_healthy()
+        self.check_orders_of_members()
+
+    def dropped_table_without_second_member(self) -> None:
+        """The machine that goes down has a copy of the backup."""
+        self.require_backup()
+        machine = self.power_off("db-b")
+        self.drop_and_restore_orders()
+        machine.boot()
+        self.site.wait_healthy()
+        self.check_orders_of_members()
 
     def release(self) -> None:
         self.edit_file("256MiB", "128MiB")
@@ -205,9 +262,13 @@ class Database:
 
     def environment(self) -> None:
         """The second deployment finds the keys of the first."""
-        for _ in range(2):
+        self.require_backup()
+        for is_first in (True, False):
             self.shell("flotilla deploy --env staging")
             check(self.sql("CREATE TABLE numbers (); SELECT count(*) FROM numbers", "--env staging")[-1] == "0", "staging has production's rows")
+            if is_first:
+                self.site.flotilla("backups", "restore", "shop/db", "--to", "shop-staging/db", "--yes")
+                check(self.sql("SELECT count(*) FROM orders", "--env staging") == [str(self.orders)], "staging lacks the rows of production's backup")
             self.shell("flotilla remove --env staging --volumes --yes")
 
     def run_step(self, name: str) -> None:
@@ -226,6 +287,7 @@ class Database:
 def main() -> None:
     if len(sys.argv) < 2 or set(sys.argv[2:]) - set(STEPS) or missing_requirement():
         sys.exit(__doc__)
+    production.COMMAND_LIMIT_S = 3 * LIMIT_S  # restic has a low priority, and uploads the images to two nodes
     with tempfile.TemporaryDirectory() as directory, Production() as site:
         database = Database(site, pathlib.Path(directory))
         for name in ("first_deployment", *(sys.argv[2:] or STEPS)):

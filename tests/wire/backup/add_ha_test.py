@@ -21,7 +21,7 @@ def every_environment_has_three_members_with_keys_of_its_own() -> None:
         for member, keys in members.items():
             check(keys["needs"] == [f"key:{name}/db/"] and keys["place"]["replica_group"] == "db" and not keys.get("route"), keys)
             check([keys["env"][variable] for variable in ("MEMBER", "KEYS", "PG_MAJOR")] == [member, f"{name}/db", "16"], keys["env"])
-            check(keys["backup"].get("skip", False) == (member != "db-a"), keys["backup"])
+            check(keys["backup"].get("skip", False) == (member != "db-a") and keys["backup"]["dump"] == members["db-a"]["backup"]["dump"], keys["backup"])
         check(len({keys["volumes"][0] for keys in members.values()}) == 3, "two members share a volume")
         check("PGHOST=db " in members["db-a"]["backup"]["dump"], "the dump is not taken from the primary")
         for script in (services["db"]["run"], members["db-a"]["run"]):
@@ -46,7 +46,7 @@ def other_services_keep_the_placeholder_of_the_project() -> None:
 def a_rejected_command_leaves_the_file_unchanged() -> None:
     text = "project: shop\nname: db-b\nrun: x\n"
     for args, code, message in ((["redis"], 2, "only for postgres"), (["postgres", "--version", "12"], 2, "from 13 to 17"),
-                                (["postgres"], 1, "already has a service named db-b"), (["postgres", "a" * 60], 1, "was not changed")):
+                                (["postgres"], 1, "already has a service named db-b"), (["postgres", "a" * 52], 2, "would have 64 characters")):
         project = Project(text)
         output = project.run("add", "--ha", *args, code=code)
         check(message in output and project.file.read_text() == text, output)

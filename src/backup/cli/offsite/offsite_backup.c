@@ -213,6 +213,48 @@ static int store_volume(struct offsite_command_context *o, const json_t *volume,
     return CLIENT_OK;
 }
 
+/* True if the volume belongs to a running member of a replica group, which has a dump for it. */
+static bool can_member_dump(struct offsite_command_context *o, const json_t *volume)
+{
+    const char *member = client_text(volume, "replica_member");
+    json_t *release = NULL;
+    JSON_IN_FOREACH (service, json_object_get(volume, "services")) {
+        if (cli_fleet_field_is(service, "name", member) &&
+            json_is_true(json_object_get(service, "running")) &&
+            cli_fleet_field_is(volume, "state", "ready") &&
+            offsite_current_release(o, member, &release) == CLIENT_OK) {
+            const json_t *file = json_object_get(release, "file");
+            return cli_fleet_field_is_truthy(json_object_get(file, "backup"), "dump") &&
+                   offsite_is_first_volume_of_service(file, client_text(volume, "name"));
+        }
+    }
+    return false;
+}
+
+/* If a member of a replica group cannot take its dump, another member takes it. */
+static int store_volume_or_replica(struct offsite_command_context *o, const json_t *listing,
+                                   const json_t *volume, json_t *part)
+{
+    bool has_tried = can_member_dump(o, volume);
+    if (has_tried && store_volume(o, volume, part) == CLIENT_OK) {
+        return CLIENT_OK;
+    }
+    JSON_IN_FOREACH (replica, json_object_get(listing, "volumes")) {
+        if (!cli_volume_are_replicas(volume, replica) || !can_member_dump(o, replica)) {
+            continue;
+        }
+        has_tried = true;
+        offsite_print("volume %s: %s takes the dump in place of %s", client_text(volume, "name"),
+                      client_text(replica, "replica_member"),
+                      client_text(volume, "replica_member"));
+        if (store_volume(o, replica, part) == CLIENT_OK) {
+            (void)json_object_set(part, "service", json_object_get(volume, "replica_member"));
+            return CLIENT_OK;
+        }
+    }
+    return has_tried ? CLIENT_FAILED : store_volume(o, volume, part);
+}
+
 static bool mounts_read_only(const json_t *file, const char *volume)
 {
     JSON_IN_FOREACH (entry, json_object_get(file, "volumes")) {
@@ -349,7 +391,7 @@ static int back_up_volumes(struct backup_run *run, const json_t *volumes)
         json_t *part = offsite_keep_json_until_exit(
             o, json_pack("{s:s,s:s}", "node", client_text(volume, "node"), "made",
                          client_text(volume, "made")));
-        if (store_volume(o, volume, part) == CLIENT_OK) {
+        if (store_volume_or_replica(o, current, volume, part) == CLIENT_OK) {
             report_stored_volume(run, volume, part);
         } else {
             run->failed = offsite_sprintf(o, "%s, volume %s", run->failed, name);

@@ -251,18 +251,24 @@ static struct bytes zone_of(const json_t *nodes, uint64_t id)
 }
 
 /* Returns the ID of the host for a volume. Among equally good hosts, that is the one whose ID
- * follows that of the volume's node, so the choice is stable and the copies are spread evenly. */
-static uint64_t choose_host(const json_t *hosts, const json_t *nodes, const json_t *volume)
+ * follows that of the volume's node, so the choice is stable and the copies are spread evenly.
+ * Unless `first` is 0, chooses a host besides that one and the volume's node, or returns 0. */
+static uint64_t choose_host(const json_t *hosts, const json_t *nodes, const json_t *volume,
+                            uint64_t first)
 {
     const uint64_t home = client_number(volume, "node_id");
     const uint64_t last = client_number(json_object_get(volume, "backup"), "node_id");
     uint64_t best = 0;
     int best_rank = -1;
-    if (!cli_fleet_field_is(volume, "state", "ready") && cli_row(hosts, "id", last) != NULL) {
+    if (first == 0 && !cli_fleet_field_is(volume, "state", "ready") &&
+        cli_row(hosts, "id", last) != NULL) {
         return last;
     }
     JSON_IN_FOREACH (host, hosts) {
         const uint64_t id = client_number(host, "id");
+        if (first != 0 && (id == first || id == home)) {
+            continue;
+        }
         const int rank =
             (id != home ? 8 : 0) + (is_true(host, "exists") || !is_true(host, "is_full") ? 4 : 0) +
             (!bytes_eq(zone_of(nodes, id), zone_of(nodes, home)) ? 2 : 0) + (id > home ? 1 : 0);
@@ -270,6 +276,14 @@ static uint64_t choose_host(const json_t *hosts, const json_t *nodes, const json
         best_rank = rank > best_rank ? rank : best_rank;
     }
     return best;
+}
+
+/* A replica group survives the loss of any node, so its backup must too, and has two hosts. */
+static bool is_host_of(const json_t *hosts, const json_t *nodes, const json_t *volume, uint64_t id)
+{
+    const uint64_t first = choose_host(hosts, nodes, volume, 0);
+    return id == first || (cli_fleet_field_is_truthy(volume, "replica_group") &&
+                           id == choose_host(hosts, nodes, volume, first));
 }
 
 /* Adds the object "volumes" to each host that gets a backup. A repository without volumes gets one
@@ -287,8 +301,8 @@ static int assign_volumes(struct offsite_command_context *o, json_t *hosts)
         json_t *names = offsite_keep_json_until_exit(o, json_object());
         for (size_t k = 0; k < COUNT_OF(LISTS); k++) {
             JSON_IN_FOREACH (volume, json_object_get(volumes, LISTS[k])) {
-                if (choose_host(hosts, json_object_get(nodes, "nodes"), volume) ==
-                    client_number(host, "id")) {
+                if (is_host_of(hosts, json_object_get(nodes, "nodes"), volume,
+                               client_number(host, "id"))) {
                     (void)json_object_set(names, client_text(volume, "name"), json_true());
                 }
             }

@@ -78,6 +78,9 @@ int restore_resolve_argument(const struct restore_plan *plan, const char *argume
             add_volumes_of_service(plan, client_text(service, "name"), found);
         }
         add_volumes_of_service(plan, selection.service != NULL ? selection.service : "", found);
+        CLIENT_TRY(json_object_size(found) == 0 && selection.service != NULL
+                       ? restore_add_volumes_of_group(plan, selection.service, found)
+                       : CLIENT_OK);
     }
     /* The value says whether the user has named the volume itself. */
     (void)(json_object_size(found) > 0 ? json_object_update_missing(names, found)
@@ -92,6 +95,7 @@ int volume_restore_resolve_arguments(struct offsite_command_context *o, json_t *
     for (size_t i = 0; i < o->arg_count; i++) {
         CLIENT_TRY(restore_resolve_argument(&plan, o->args[i], names));
     }
+    restore_use_backups_of_groups(&plan, names);
     return CLIENT_OK;
 }
 
@@ -101,6 +105,7 @@ int restore_read_index(struct restore_plan *plan, json_t *names)
     const char *id = NULL;
     const char **wanted = offsite_alloc(plan->o, (json_object_size(names) + 1) * sizeof(*wanted));
     size_t count = 0;
+    restore_use_backups_of_groups(plan, names); /* this never makes `names` longer */
     OFFSITE_FOREACH_KEY (at, names) { /* a service may have volumes that are not backed up */
         const json_t *backup =
             json_object_get(cli_volume_find(plan->volumes, json_object_iter_key(at)), "backup");
@@ -226,12 +231,22 @@ static json_t *add_target(struct restore_plan *plan, const char *name, json_t *p
     json_t *target = json_pack("{s:O*,s:s*,s:O*,s:s*}", "part", part, "node", node, "service",
                                json_object_get(part, "service"), "project", plan->project);
     (void)json_object_set_new(plan->targets, name, target);
-    if (cli_fleet_field_is(volume, "state", "node_unreachable")) {
-        (void)json_object_set(plan->lost, client_text(volume, "node"),
-                              json_object_get(volume, "node_id"));
-    }
     restore_add_services(plan, volume);
     return target;
+}
+
+static int complete_targets(struct restore_plan *plan)
+{
+    CLIENT_TRY(restore_extend_to_groups(plan));
+    OFFSITE_FOREACH_KEY (at, plan->targets) {
+        const json_t *volume = cli_volume_find(plan->volumes, json_object_iter_key(at));
+        if (cli_fleet_field_is(volume, "state", "node_unreachable")) {
+            (void)json_object_set(plan->lost, client_text(volume, "node"),
+                                  json_object_get(volume, "node_id"));
+        }
+    }
+    CLIENT_TRY(choose_missing_node(plan));
+    return restore_check_replica_nodes(plan);
 }
 
 /* A service needs all its volumes on one node, so those on a lost node are restored together. */
@@ -282,7 +297,7 @@ int restore_select_in_place(struct restore_plan *plan, json_t *names, bool choos
                                offsite_restored_name(plan->o, name, part));
         }
     }
-    return parts > 0 ? choose_missing_node(plan)
+    return parts > 0 ? complete_targets(plan)
                      : client_fail(plan->o->client, CLIENT_FAILED,
                                    "the backup has none of these volumes, so nothing was changed");
 }
@@ -315,6 +330,7 @@ int restore_select_other_service(struct restore_plan *plan, json_t *names)
     if (to.service == NULL) {
         return cli_usage(o->work->call, "--to needs one service, such as %s/db", to.project);
     }
+    CLIENT_TRY(restore_find_backed_up_member(plan, &to.service));
     CLIENT_TRY(offsite_current_release(o, to.service, &release));
     const json_t *file = json_object_get(release, "file");
     plan->project = json_string_value(json_object_get(file, "project"));
@@ -337,7 +353,7 @@ int restore_select_other_service(struct restore_plan *plan, json_t *names)
         }
         (void)json_object_set_new(add_target(plan, name, part), "service", json_string(to.service));
     }
-    return choose_missing_node(plan);
+    return complete_targets(plan);
 }
 
 int restore_select_new_volume(struct restore_plan *plan, json_t *names)
@@ -371,5 +387,5 @@ int restore_select_new_volume(struct restore_plan *plan, json_t *names)
                            "the volume %s exists: choose another name for --as", name);
     }
     (void)add_target(plan, name, part);
-    return choose_missing_node(plan);
+    return complete_targets(plan);
 }

@@ -395,6 +395,7 @@ static int undo_restore(struct offsite_command_context *o)
                        ? add_kept_target(&plan, kept)
                        : CLIENT_OK);
     }
+    CLIENT_TRY(restore_check_replica_nodes(&plan));
     CLIENT_TRY(cli_confirm(o->work, "Stop the services, and bring this data back?"));
     CLIENT_TRY(offsite_post_action_to_services(o, plan.services, "stop?paused"));
     return switch_and_start(&plan, offsite_quiesce_volumes(o, plan.targets));

@@ -36,6 +36,22 @@ bool restore_is_lost(const json_t *volume);
 /* Adds the services of a volume, which may be NULL, that run or that a restore has stopped. */
 void restore_add_services(struct restore_plan *plan, const json_t *volume);
 
+/* ---- restore_replicas.c ---------------------------------------------------------------------- */
+
+/* Adds the volumes of the replica group that has the name of `service`, if any, to `names`. */
+int restore_add_volumes_of_group(const struct restore_plan *plan, const char *service,
+                                 json_t *names);
+/* Replaces each volume in `names` that has no backup of its own with the volume that has the backup
+ * of its replica group, if there is one. */
+void restore_use_backups_of_groups(const struct restore_plan *plan, json_t *names);
+/* If `*service` names a replica group or a member, changes it to the member that has the backup. */
+int restore_find_backed_up_member(const struct restore_plan *plan, const char **service);
+/* Extends each target that has the backup of a replica group to the group's reachable members.
+ * Fails if the other members would overwrite the restored data. */
+int restore_extend_to_groups(struct restore_plan *plan);
+/* Fails if a target would be on the node of another member of its replica group. */
+int restore_check_replica_nodes(const struct restore_plan *plan);
+
 /* ---- restore_state.c ------------------------------------------------------------------------- */
 
 int restore_secret(struct restore_plan *plan);

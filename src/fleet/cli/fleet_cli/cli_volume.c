@@ -39,6 +39,14 @@ const json_t *cli_volume_find_kept(const json_t *answer, const char *name)
     return newest;
 }
 
+bool cli_volume_are_replicas(const json_t *a, const json_t *b)
+{
+    return cli_fleet_field_is_truthy(a, "replica_group") &&
+           cli_fleet_field_is(b, "replica_group", client_text(a, "replica_group")) &&
+           strcmp(client_text(a, "project"), client_text(b, "project")) == 0 &&
+           !cli_fleet_field_is(b, "replica_member", client_text(a, "replica_member"));
+}
+
 int cli_volume_find_or_fail(const struct cli_work *work, const json_t *answer, const char *name,
                             const json_t **ret_volume)
 {

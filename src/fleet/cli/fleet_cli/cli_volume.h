@@ -19,6 +19,8 @@ extern const struct cli_topic CLI_TOPIC_VOLUMES;
 const json_t *cli_volume_find(const json_t *answer, const char *name);
 /* Returns the newest kept data of the volume in that response, or NULL. */
 const json_t *cli_volume_find_kept(const json_t *answer, const char *name);
+/* True if two volumes of that response belong to different members of one replica group. */
+bool cli_volume_are_replicas(const json_t *a, const json_t *b);
 /* Like cli_volume_find, but prints an error if there is no such volume. */
 int cli_volume_find_or_fail(const struct cli_work *work, const json_t *answer, const char *name,
                             const json_t **ret_volume);

@@ -53,10 +53,12 @@ static enum err add_volume_user(void *context, const struct fleet_service_volume
 static void render_volume_services(const struct volumes_render_context *all, struct bytes volume)
 {
     struct json_out *out = all->page->out;
+    const struct fleet_service_volume_claim *member = NULL;
     json_out_field_array(out, "services");
     for (size_t at = 0; at < all->users.len; at += sizeof(struct fleet_service_volume_claim)) {
         const struct fleet_service_volume_claim *user = volume_user_at(all, at);
         if (bytes_eq(user->volume, volume)) {
+            member = user->replica_group.len > 0 ? user : member;
             json_out_object(out);
             json_out_field_bytes(out, "name", user->service);
             json_out_field_bool(out, "enabled", user->is_wanted);
@@ -68,6 +70,10 @@ static void render_volume_services(const struct volumes_render_context *all, str
         }
     }
     json_out_array_end(out);
+    if (member != NULL) {
+        json_out_field_bytes(out, "replica_group", member->replica_group);
+        json_out_field_bytes(out, "replica_member", member->service);
+    }
 }
 
 static enum err find_volume_owner(const struct volumes_render_context *all, struct bytes volume,
