@@ -1,7 +1,8 @@
 #!/bin/sh
 # Runs in an instance for "flotilla connect", and prints the scheme, user, password and database of its URL.
 # A NUL byte ends each of them.
-get() { printenv "$1" || { file=$(printenv "$1_FILE") && cat "$file"; }; }
+variable() { eval "value=\$$1" && [ -n "$value" ] && printf %s "$value"; }
+get() { variable "$1" || { file=$(variable "$1_FILE") && cat "$file"; }; }
 if [ -n "$PG_MAJOR" ] || [ "$PORT" = 5432 ]; then
     user=$(get POSTGRES_USER || echo postgres)
     set -- postgresql "$user" "$(get POSTGRES_PASSWORD)" "$(get POSTGRES_DB || echo "$user")"
