@@ -116,7 +116,7 @@ def a_restore_brings_back_dumps_files_and_busy_sqlite_databases() -> None:
         fill(site, "shop", "sqlite3 db 'create table orders(n); insert into orders values (42)'; echo original >key; mkdir -p media/empty; "
                            f"head -c 5000000 /dev/urandom >media/large; echo a >media/{'n' * 150}; ln media/n* media/hard; ln -s large media/soft; "
                            "chmod 640 media/large; touch -d 2020-01-01 media/large media")
-        serve(site, "odd", {"dump": 'echo loaded', "restore": 'test -z "$(ls "$VOLUME_ODD")" && cat >"$VOLUME_ODD/rows"'})
+        serve(site, "odd", {"dump": 'echo loaded', "restore": 'test -z "$(ls "$VOLUME_ODD")" && cat >"$VOLUME_ODD/rows" && false | cat'})
         fill(site, "odd", "echo torn >rows; echo kept >upload")
         serve(site, "bank", {}, f"exec /usr/bin/python3 -c '{BANK}'")
         wait_until("the accounts exist", lambda: "filled" in in_volume(site, "bank", "ls"), 60, 0.1)
@@ -164,17 +164,18 @@ def only_what_a_dump_evidently_replaces_is_left_out() -> None:
 
 
 def a_dump_fails_if_any_stage_fails_or_it_has_no_data() -> None:
-    commands = {"piped": "(echo half; false) | gzip", "simple": "cd / && cat /etc/passwd 'no|file' 2>&1 | gzip || exit 1",
+    commands = {"piped": "(echo half; false) | gzip", "simple": "cd / && cat /etc/passwd 'no|file' 2>&1 |\n grep -v x | gzip || exit 1",
                 **{name: f"true | {name}" for name in ("gzip", "zstd", "xz", "bzip2", "lz4") if shutil.which(name)}}
+    harmless = "yes | head -1 && yes OK | grep -q OK && echo x | grep -v x | cat"
+    good = {"good": f"false | cat; {harmless} && echo 'a|b' | gzip", "script": "if seq 999999 | grep -q 1; then echo row; fi"}
     with machine() as site:
         repository = FakeRepository(site)
-        for name, command in {**commands, "good": "false || echo 'a|b' | cat | gzip"}.items():
-            # The service "simple" has no shell with the option pipefail.
-            deploy(site, name=name, listen="none", volumes=[name], run="exec /bin/sleep 9999", backup={"dump": command, "restore": "cat"},
-                   env={"PATH": "/var/lib/tools"} if name in ("simple", "good") else {})
-        site.sh("mkdir -m 755 /var/lib/tools && ln -s /bin/cat /bin/gzip /var/lib/tools")
+        for name, command in {**commands, **good}.items():
+            deploy(site, name=name, listen="none", volumes=[name], run="exec /bin/sleep 9999", env={"PATH": "/var/lib/tools"} if name == "simple" else {},
+                   backup={"dump": command, "restore": "cat", **({"prepare": f"{harmless} && false | cat"} if name == "good" else {})})
+        site.sh("mkdir -m 755 /var/lib/tools && ln -s /bin/cat /bin/grep /bin/gzip /var/lib/tools")
         output = repository.back_up(expected=1)
-        expect(output, "volume good: stored", *(f"backup.dump of {name} has failed" for name in commands))
+        expect(output, *(f"volume {name}: stored" for name in good), *(f"backup.dump of {name} has failed" for name in commands))
 
 
 def the_retention_counts_days_and_keeps_the_backups_that_matter() -> None:

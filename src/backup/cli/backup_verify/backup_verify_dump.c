@@ -203,9 +203,9 @@ static enum verification_result load_and_query(struct scratch_copy *s)
         return report_stopped_copy(s);
     }
     /* The dump is streamed, because this node may have no space for it. */
-    if (offsite_pipe_part_to_command(o, "the dump", s->part,
-                                     offsite_service_command_spec(o, s->loader.name, restore)) !=
-        CLIENT_OK) {
+    if (offsite_pipe_part_to_command(
+            o, "the dump", s->part,
+            offsite_service_command_spec(o, s->loader.name, restore, true)) != CLIENT_OK) {
         failed = "backup.restore";
     } else if (cli_fleet_field_is_truthy(backup, "verify") &&
                offsite_run_child(o, &query) != CLIENT_OK) {

@@ -302,11 +302,12 @@ int offsite_add_files_after_load(struct offsite_command_context *o, const char *
 
 /* ---- offsite_dump.c -------------------------------------------------------------------------- */
 
-/* Returns a child that runs a backup command in the service, and fails if any stage of a pipeline
- * fails. */
+/* Returns a child that runs a backup command in the service. With `checks_pipelines`, a pipeline
+ * also fails if a stage before its last one fails. */
 struct offsite_child_process_spec offsite_service_command_spec(struct offsite_command_context *o,
                                                                const char *service,
-                                                               const char *command);
+                                                               const char *command,
+                                                               bool checks_pipelines);
 /* Like offsite_store_stream, but fails for no bytes, or for the result of compressing no bytes. */
 int offsite_store_dump(struct offsite_command_context *o, const char *label, int from,
                        json_t *part);

@@ -1,8 +1,13 @@
-/* Runs a service's backup commands so that every stage of a pipeline counts, and recognizes dumps
- * without data. */
+/* Runs a service's backup commands, notices a failure within a pipeline, and recognizes dumps
+ * without data.
+ *
+ * The shell's option pipefail alone would break correct commands: a stage dies of SIGPIPE (status
+ * 141) when head has read enough, and grep exits with 1 when it selects nothing. */
 #include "offsite/offsite.h"
 
 #include "file/file.h"
+
+#include <fnmatch.h>
 
 enum {
     DUMP_HEAD_BYTES = 512 /* a compressed stream without data is shorter */
@@ -17,13 +22,18 @@ struct dump_head {
     uint8_t data[DUMP_HEAD_BYTES];
 };
 
-/* $1 is the command, and $2 is the same command for a shell without the option pipefail. Debian's
- * /bin/sh lacks that option. The options of bash make it behave like that shell. */
+/* Runs $1. Debian 12's /bin/sh lacks pipefail. The options of bash make it behave like that shell.
+ */
 static const char PIPEFAIL_SCRIPT[] =
     "if (set -o pipefail) 2>/dev/null; then exec /bin/sh -o pipefail -c \"$1\"; fi; "
-    "if command -v bash >/dev/null; then exec bash --posix +B -O xpg_echo -o pipefail -c \"$1\"; "
-    "fi; "
-    "exec /bin/sh -c \"$2\"";
+    "for bash in /bin/bash bash; do command -v $bash >/dev/null && "
+    "exec $bash --posix +B -O xpg_echo -o pipefail -c \"$1\"; done; "
+    "exec /bin/sh -c \"$1\"";
+
+static bool matches(const char *pattern, const char *text)
+{
+    return fnmatch(pattern, text, FNM_EXTMATCH) == 0;
+}
 
 /* Returns the length of the character, escape or quotation at `text`. */
 static size_t token_len(const char *text)
@@ -50,46 +60,65 @@ static bool is_keyword(const char *text)
     return false;
 }
 
-/* Returns the command with each stage before a pipe changed to end the shell if that stage fails.
- * A command that is more than a list of simple pipelines is returned as it is. */
-static const char *guard_pipeline_stages(struct offsite_command_context *o, const char *command)
+/* Returns a pattern of the statuses that are no failure of `stage`, whose output goes to `next`. */
+static const char *harmless_statuses(const char *stage, const char *next)
 {
-    const char *guarded = "";
+    return matches("*([[:space:]])?([ef])grep -*([[:alpha:]])q*", next) ? "*"
+           : matches("*([[:space:]])?([efz])grep *", stage)             ? "1|141"
+                                                                        : "141";
+}
+
+/* Returns the command with each stage before a pipe changed to succeed with a harmless status.
+ * Returns NULL for a command that is more than a list of simple pipelines. */
+static const char *ignore_harmless_statuses(struct offsite_command_context *o, const char *command)
+{
+    const char *changed = "";
     const char *stage = command;
     for (const char *at = command; *at != '\0'; at += token_len(at)) {
         const bool is_redirection = at > command && (at[-1] == '>' || at[-1] == '<');
-        const char *substitution = memmem(at, token_len(at), "$(", 2);
         if (strchr("(`#", *at) != NULL || (is_redirection && *at == '<') || is_keyword(stage) ||
-            (*at == '"' && substitution != NULL &&
-             memchr(substitution, ')', token_len(at) - (size_t)(substitution - at)) == NULL)) {
-            return command;
+            (*at == '"' && memmem(at, token_len(at), "$(", 2) != NULL)) {
+            return NULL;
         }
         if (strchr("|&;\n", *at) == NULL || is_redirection) {
             continue;
         }
-        const bool is_pipe = at[0] == '|' && at[1] != '|' && at > stage;
-        guarded = offsite_sprintf(o, is_pipe ? "%s { %.*s || kill $$; } %c" : "%s%.*s%c", guarded,
-                                  (int)(at - stage), stage, *at);
+        const int len = (int)(at - stage);
+        changed = at[0] == '|' && at[1] != '|' && len > 0
+                      ? offsite_sprintf(o, "%s { %.*s || case $? in %s) ;; *) false;; esac; } |",
+                                        changed, len, stage, harmless_statuses(stage, at + 1))
+                      : offsite_sprintf(o, "%s%.*s%c", changed, len, stage, *at);
         stage = at + 1;
     }
-    return offsite_sprintf(o, "%s%s", guarded, stage);
+    return offsite_sprintf(o, "%s%s", changed, stage);
+}
+
+/* Returns a form of the command that is safe with pipefail, or NULL. */
+static const char *adapt_to_pipefail(struct offsite_command_context *o, const char *command)
+{
+    const char *changed = ignore_harmless_statuses(o, command);
+    const bool may_have_harmless_failure =
+        matches("*[[:space:]|(`]@(?([efz])grep|head|read|yes)[[:space:]|)`]*",
+                offsite_sprintf(o, " %s ", command)) ||
+        matches("*[|]*([[:space:]])@(awk*exit|sed*[!a-z]q)*", command);
+    return changed != NULL || may_have_harmless_failure ? changed : command;
 }
 
 struct offsite_child_process_spec offsite_service_command_spec(struct offsite_command_context *o,
                                                                const char *service,
-                                                               const char *command)
+                                                               const char *command,
+                                                               bool checks_pipelines)
 {
     /* Without the slash, the name is ambiguous if several projects have it. */
     const char *exact = offsite_sprintf(o, "/%s", service);
-    if (strchr(command, '|') == NULL) {
-        return offsite_flotilla_child_spec(
-            o, OFFSITE_ARGS("exec", exact, "--", "/bin/sh", "-c", command), true);
-    }
-    return offsite_flotilla_child_spec(o,
-                                       OFFSITE_ARGS("exec", exact, "--", "/bin/sh", "-c",
-                                                    PIPEFAIL_SCRIPT, "sh", command,
-                                                    guard_pipeline_stages(o, command)),
-                                       true);
+    const char *checked =
+        checks_pipelines && strchr(command, '|') != NULL ? adapt_to_pipefail(o, command) : NULL;
+    return offsite_flotilla_child_spec(
+        o,
+        checked != NULL
+            ? OFFSITE_ARGS("exec", exact, "--", "/bin/sh", "-c", PIPEFAIL_SCRIPT, "sh", checked)
+            : OFFSITE_ARGS("exec", exact, "--", "/bin/sh", "-c", command),
+        true);
 }
 
 static bool is_empty_dump(struct bytes dump)

@@ -79,7 +79,7 @@ int offsite_prepare_loader(struct offsite_command_context *o, const char *prefix
 int offsite_run_in_loader(struct offsite_command_context *o, const struct offsite_loader *loader,
                           const char *command, struct offsite_child_process_spec child)
 {
-    child.argv = offsite_service_command_spec(o, loader->name, command).argv;
+    child.argv = offsite_service_command_spec(o, loader->name, command, false).argv;
     return offsite_run_child(o, &child);
 }
 
