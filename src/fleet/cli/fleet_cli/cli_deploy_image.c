@@ -1,11 +1,8 @@
 /* Resolves a service's `image` or `build` for `flotilla deploy`: chooses the architecture, uploads
  * the image, and pins both in the service. */
 #include "fleet_cli/cli_deploy.h"
-#include "fleet_cli/cli_volume.h"
 #include "image/image.h"
 #include "level/level.h"
-#include "manifest/manifest_project.h"
-#include "manifest/manifest_volume.h"
 #include "text/text.h"
 
 #include <stdio.h>
@@ -168,80 +165,11 @@ static int choose_pull_policy(const struct deploy_service_definition *s,
     return cli_usage(s->work.call, "--pull: expected always, missing or never, not \"%s\"", given);
 }
 
-/* Returns the first volume of the release's service file that exists, and that `m` has too. */
-static const char *find_kept_volume(const struct manifest *m, const json_t *file,
-                                    const json_t *volumes)
-{
-    JSON_IN_FOREACH (entry, json_object_get(file, "volumes")) {
-        const char *text = json_is_string(entry) ? json_string_value(entry) : "";
-        const struct bytes name = bytes_of(text, strcspn(text, ":/"));
-        bool is_kept = false;
-        for (uint32_t i = 0; i < m->volumes.count; i++) {
-            is_kept = is_kept ||
-                      bytes_eq(manifest_strip_project(m->project, manifest_volume_at(m, i).name),
-                               manifest_strip_project(m->project, name));
-        }
-        JSON_IN_FOREACH (volume, json_object_get(volumes, "volumes")) {
-            if (is_kept && bytes_eq_str(name, client_text(volume, "name"))) {
-                return client_text(volume, "name");
-            }
-        }
-    }
-    return NULL;
-}
-
-/* Fetches the release that runs or is being rolled out. Without one, `*ret_release` stays NULL. */
-static int fetch_current_release(const struct deploy_service_definition *s, json_t **ret_release)
-{
-    char path[CLI_FLEET_PATH_MAX];
-    json_t *all = NULL;
-    unsigned number = 0;
-    CLIENT_TRY(cli_fleet_get(&s->work.client, CLI_FLEET_SERVICES, &all));
-    JSON_IN_FOREACH (service, json_object_get(all, "services")) {
-        const json_t *newest = json_object_get(service, "release");
-        if (cli_fleet_field_is(service, "name", s->name)) {
-            number = cli_fleet_field_is_truthy(newest, "ended")
-                         ? cli_fleet_uint_field(service, "stable")
-                         : cli_fleet_uint_field(newest, "number");
-        }
-    }
-    json_decref(all);
-    (void)snprintf(path, sizeof(path), CLI_FLEET_SERVICES "/%s/releases/%u", s->name, number);
-    return number > 0 ? cli_fleet_get(&s->work.client, path, ret_release) : CLIENT_OK;
-}
-
-/* The release would stop the running server, and the new one might then reject or convert the
- * files. */
-static int reject_other_database_version(const struct deploy_service_definition *s,
-                                         const struct image *image)
-{
-    json_t *release = NULL;
-    json_t *volumes = NULL;
-    if (s->options.upgrade_database || s->manifest.job.given || !image_is_database(image)) {
-        return CLIENT_OK;
-    }
-    CLIENT_TRY(fetch_current_release(s, &release));
-    const json_t *file = json_object_get(release, "file");
-    const char *digest = json_string_value(json_array_get(json_object_get(file, "image_blobs"), 0));
-    int code = digest != NULL ? cli_fleet_get(&s->work.client, CLI_VOLUMES, &volumes) : CLIENT_OK;
-    const char *volume = find_kept_volume(&s->manifest, file, volumes);
-    const bool is_anonymous =
-        s->manifest.volumes.count + json_array_size(json_object_get(file, "volumes")) == 0 &&
-        s->manifest.container.tmpfs.count == 0;
-    if (code == CLIENT_OK && digest != NULL && (volume != NULL || is_anonymous)) {
-        code = image_check_database_version(image, digest, volume);
-    }
-    json_decref(volumes);
-    json_decref(release);
-    return code;
-}
-
 static int upload_and_pin_image(struct deploy_service_definition *s,
                                 const struct node_architectures *architectures, struct image *image)
 {
     CLIENT_TRY(image_fetch(image));
     CLIENT_TRY(require_image_architecture(s, architectures, image));
-    CLIENT_TRY(reject_other_database_version(s, image));
     CLIENT_TRY(image_upload(image));
     (void)json_object_del(s->json, "image_digest");
     CLIENT_TRY(record_image_details(s, image->digest));

@@ -53,7 +53,8 @@ int cli_deploy_post(const struct deploy_command *d, const struct deploy_service_
 {
     char target[2 * CLI_FLEET_PATH_MAX];
     struct buf body;
-    (void)snprintf(target, sizeof(target), "/v1/fleet/deploy?force=%d%s%s", s->options.force,
+    (void)snprintf(target, sizeof(target), "/v1/fleet/deploy?force=%d%s%s%s", s->options.force,
+                   s->options.upgrade_database ? "&upgrade-database" : "",
                    s->adopts ? "&adopt" : "", is_dry_run ? "&dry-run" : s->query);
     buf_init(&body, DEPLOY_FILE_MAX);
     int code =

@@ -5,7 +5,6 @@
 #include "fleet_cli/cli_volume.h"
 #include "fleet_cli/fleet_cli.h"
 #include "gateway_cli/gateway_cli.h"
-#include "image/image.h"
 #include "json_in/json_in.h"
 
 #include <stdio.h>
@@ -41,56 +40,6 @@ static int confirm_leaving_data(const struct cli_work *work, enum cli_anonymous_
 
 /* ---- releases -------------------------------------------------------------------------------- */
 
-/* Returns the release that a rollback without a number restores, or 0 if that is the stable one. */
-static uint64_t default_rollback_target(const json_t *service, const json_t *stable)
-{
-    uint64_t number = 0;
-    JSON_IN_FOREACH (release, json_object_get(service, "releases")) {
-        if (cli_fleet_field_is(release, "phase", "retired") &&
-            !cli_fleet_field_is(release, "hash", client_text(stable, "hash"))) {
-            number = max_u64(number, client_number(release, "number"));
-        }
-    }
-    return cli_fleet_field_is_truthy(json_object_get(service, "release"), "ended") ? number : 0;
-}
-
-static json_t *try_get_release(const struct client *client, const char *name, uint64_t number)
-{
-    char path[CLI_FLEET_PATH_MAX];
-    (void)snprintf(path, sizeof(path), CLI_FLEET_SERVICES "/%s/releases/%llu", name,
-                   (unsigned long long)number);
-    return number > 0 ? cli_fleet_try_get(client, path) : NULL;
-}
-
-static bool have_same_first_volume(const json_t *release, const json_t *other)
-{
-    const json_t *first =
-        json_array_get(json_object_get(json_object_get(release, "file"), "volumes"), 0);
-    return json_equal(
-        first, json_array_get(json_object_get(json_object_get(other, "file"), "volumes"), 0));
-}
-
-/* If a release cannot be read, the request for the rollback reports why. */
-static int reject_other_database_version(const struct client *client, const char *name, uint64_t to)
-{
-    char path[CLI_FLEET_PATH_MAX];
-    (void)snprintf(path, sizeof(path), CLI_FLEET_SERVICES "/%s", name);
-    json_t *service = cli_fleet_try_get(client, path);
-    json_t *stable = try_get_release(client, name, client_number(service, "stable"));
-    json_t *target =
-        try_get_release(client, name, to > 0 ? to : default_rollback_target(service, stable));
-    const char *running = client_text(stable, "image_id");
-    const char *wanted = client_text(target, "image_id");
-    const int code =
-        running[0] != '\0' && wanted[0] != '\0' && have_same_first_volume(stable, target)
-            ? image_check_database_rollback(client, running, wanted)
-            : CLIENT_OK;
-    json_decref(target);
-    json_decref(stable);
-    json_decref(service);
-    return code;
-}
-
 static int roll_service_back(const struct cli_work *work)
 {
     char body[CLI_FLEET_TEXT_MAX];
@@ -104,7 +53,6 @@ static int roll_service_back(const struct cli_work *work)
     client_find_key(&work->client);
     CLIENT_TRY(cli_fleet_resolve_service(work, false));
     const char *name = work->words.at[0];
-    CLIENT_TRY(reject_other_database_version(&work->client, name, to));
     (void)cli_anonymous_warn_of_action(work, name, CLI_ANONYMOUS_REPLACE, 0);
     cli_watch_open(&watch, work);
     int code = cli_fleet_send_action(work, name, "rollback", body, &answer);

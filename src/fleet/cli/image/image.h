@@ -50,14 +50,6 @@ bool image_has_builder(void);
 /* Gets the image and sets `blobs` and `config`. `image` must be zeroed except for its `request`.
  * Call image_close even after a failure. */
 int image_fetch(struct image *image);
-/* Fails if the fetched image is another major version of the database that the cluster's image with
- * the configuration `digest` runs. `volume` has its data, and is NULL for anonymous volumes. */
-int image_check_database_version(const struct image *image, const char *digest, const char *volume);
-/* Fails if two of the cluster's images are different major versions of a database. */
-int image_check_database_rollback(const struct client *client, const char *running_digest,
-                                  const char *wanted_digest);
-/* True if the fetched image starts a database server whose version its variables tell. */
-bool image_is_database(const struct image *image);
 /* Uploads the blobs that the cluster lacks, and waits until a quorum has all blobs. */
 int image_upload(struct image *image);
 void image_close(struct image *image);

@@ -1,1 +1,1 @@
-lib_sources += files('image_config.c', 'image_source.c', 'image_volumes.c')
+lib_sources += files('image_config.c', 'image_database.c', 'image_source.c', 'image_volumes.c')

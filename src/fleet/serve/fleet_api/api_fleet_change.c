@@ -10,7 +10,7 @@
 #include "artifact/artifact.h"
 #include "artifact_sync/artifact_sync.h"
 #include "fleet/fleet_rollback.h"
-#include "fleet_api/api_fleet.h"
+#include "fleet_api/api_database_version_priv.h"
 #include "level/level.h"
 #include "text/text.h"
 #include "web/web_json.h"
@@ -103,6 +103,7 @@ struct rollback_request {
     struct web_ask request;
     struct service_action order;
     uint32_t release;
+    struct api_database_change database;
     struct artifact_hash files[ARTIFACT_SYNC_LIST_MAX];
     size_t unchecked; /* number of `files` that have not been searched for yet */
     struct artifact_sync_replicated_put put;
@@ -122,7 +123,13 @@ static enum err find_artifacts_needed_by_rollback(void *context, struct table_tx
     }
     self->release = row.number;
     self->unchecked = artifact_sync_hashes_of_release(&row.release, self->files);
-    return ERR_OK;
+    return api_database_find_change(txn, row.release.manifest, &self->database);
+}
+
+static void propose_rollback(void *context)
+{
+    const struct rollback_request *self = context;
+    propose_service_action(&self->request, &self->order);
 }
 
 /* Starts searching the cluster for the next artifact. Returns false if no search has started. */
@@ -160,7 +167,7 @@ static void on_rollback_file_searched(struct artifact_sync_replicated_put *put, 
                    "directory or image again",
                    self->release);
     } else {
-        propose_service_action(&self->request, &self->order);
+        api_database_check_version(&self->request, &self->database, propose_rollback, self);
     }
 }
 
@@ -191,7 +198,7 @@ static void begin_fleet_rollback(const struct web_ask *request, const struct ser
     self->put.done = on_rollback_file_searched;
     if (node_peek(web->edge, 0, find_artifacts_needed_by_rollback, self) != ERR_OK ||
         !start_search_for_next_artifact(self)) {
-        propose_service_action(request, order);
+        api_database_check_version(request, &self->database, propose_rollback, self);
         return;
     }
     self->op.cancel = cancel_fleet_rollback;

@@ -1,4 +1,5 @@
-/* Implements POST deploy, which takes a service file; ?artifact=HASH, ?force, ?adopt, ?dry-run. */
+/* Implements POST deploy, which takes a service file; ?artifact=HASH, ?force, ?adopt, ?dry-run,
+ * ?upgrade-database. */
 #include "access/access_needs.h"
 #include "alert_rules/rule.h"
 #include "api/api_look.h"
@@ -6,7 +7,7 @@
 #include "artifact_sync/artifact_sync.h"
 #include "audit/audit.h"
 #include "catalog/catalog.h"
-#include "fleet_api/api_fleet.h"
+#include "fleet_api/api_database_version_priv.h"
 #include "level/level.h"
 #include "manifest/manifest_env.h"
 #include "manifest/manifest_network.h"
@@ -42,6 +43,7 @@ struct deploy_request {
     struct artifact_hash artifact;
     struct fleet_release release;
     struct manifest manifest;
+    struct api_database_change database;
     uint32_t newest;
     bool was_deployed;
     bool was_listed;   /* the newest release registers its instances in the service registry */
@@ -243,6 +245,7 @@ static enum err parse_and_validate_service_file(struct api_look *read_job, struc
     self->was_deployed = err == ERR_OK;
     read_registration_of_newest_release(self, txn);
     TRY(err_ignore(err, ERR_NOT_FOUND));
+    TRY(api_database_find_change(txn, self->release.manifest, &self->database));
     return secret_manager_pin_versions(txn, http->arena, &self->release, &read_job->note);
 }
 
@@ -422,7 +425,35 @@ static enum err check_feature_level(const struct deploy_request *self, uint32_t 
                : ERR_OK;
 }
 
-static void propose_release(struct api_look *read_job)
+static void propose_release(void *context)
+{
+    struct deploy_request *self = context;
+    const struct web_ask *request = &self->job.ask;
+    struct fleet_write_request *write =
+        web_op_new(request->frontend, request->http, sizeof(*write));
+    if (write != NULL) {
+        struct buf body;
+        buf_init(&body, API_FLEET_DEPLOY_BYTES_MAX);
+        write->write.done = api_fleet_respond_to_write;
+        write->write.refused = on_release_rejected;
+        write->deploy = self;
+        write->name = self->manifest.name;
+        write->result_field = "release";
+        write->before = self->newest;
+        enum err err = admit_encode(self->admitted, &body);
+        if (err == ERR_OK) {
+            const bool force = web_flag(request, "force");
+            err = self->scope.adopts && self->manifest.project.len > 0
+                      ? fleet_adopt_encode(&self->release, force, &body)
+                      : fleet_deploy_encode(&self->release, force, &body);
+        }
+        web_write_start(&write->write, err, fleet_deploy_command_kind(self->release.manifest),
+                        buf_bytes(&body));
+        buf_done(&body);
+    }
+}
+
+static void admit_release(struct api_look *read_job)
 {
     struct deploy_request *self = CONTAINER_OF(read_job, struct deploy_request, job);
     const struct web_ask *request = &read_job->ask;
@@ -461,28 +492,7 @@ static void propose_release(struct api_look *read_job)
         web_refuse(request->frontend, request->http, ERR_TOO_LARGE, NULL);
         return;
     }
-    struct fleet_write_request *write =
-        web_op_new(request->frontend, request->http, sizeof(*write));
-    if (write != NULL) {
-        struct buf body;
-        buf_init(&body, API_FLEET_DEPLOY_BYTES_MAX);
-        write->write.done = api_fleet_respond_to_write;
-        write->write.refused = on_release_rejected;
-        write->deploy = self;
-        write->name = self->manifest.name;
-        write->result_field = "release";
-        write->before = self->newest;
-        enum err err = admit_encode(self->admitted, &body);
-        if (err == ERR_OK) {
-            const bool force = web_flag(request, "force");
-            err = self->scope.adopts && self->manifest.project.len > 0
-                      ? fleet_adopt_encode(&self->release, force, &body)
-                      : fleet_deploy_encode(&self->release, force, &body);
-        }
-        web_write_start(&write->write, err, fleet_deploy_command_kind(self->release.manifest),
-                        buf_bytes(&body));
-        buf_done(&body);
-    }
+    api_database_check_version(request, &self->database, propose_release, self);
 }
 
 static void start_deploy(const struct web_ask *request, unsigned attempt)
@@ -508,7 +518,7 @@ static void start_deploy(const struct web_ask *request, unsigned attempt)
     self->job.ask = *request;
     self->job.consistency = NODE_CONSISTENT;
     self->job.work = parse_and_validate_service_file;
-    self->job.answer = propose_release;
+    self->job.answer = admit_release;
     self->job.lasts = true;
     api_look_start(&self->job);
 }
