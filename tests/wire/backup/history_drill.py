@@ -28,15 +28,23 @@ def a_verified_copy_stays_until_an_off_site_backup_passes() -> None:
     check(not copies.exists(), "the copies stay")
 
 
-def a_restore_warns_if_the_newest_backup_is_of_a_new_volume() -> None:
+def a_restore_needs_an_id_if_the_newest_backup_is_of_a_new_volume() -> None:
     site = sites[0]
+    site.flotilla("exec notes -- sh -c 'echo old >$VOLUME_NOTES/a'")
+    site.flotilla("backups now")
     site.flotilla("remove notes --yes")
     wait_until("the service has stopped", lambda: not service_names(site), 60, 0.1)
     site.flotilla("volume rm notes --yes")
     deploy(site, **NOTES)
     site.flotilla("backups now")
-    expect(site.flotilla("backups restore notes --yes 2>&1"), "was removed and created again")
+    output = site.flotilla("backups restore notes --yes 2>&1", 1)
+    expect(output, "was removed and created again")
+    site.flotilla(f"backups restore notes --yes --backup {output.split('--backup ')[2].split()[0]}")
+    expect(site.flotilla("backups restore notes --yes 2>&1", 1), "was removed and created again")
+    site.flotilla("backups now")
+    site.flotilla("backups restore notes --yes")
+    check(site.flotilla("exec notes -- sh -c 'cat $VOLUME_NOTES/a'") == "old\n", "the removed volume's data is missing")
 
 
 if __name__ == "__main__":
-    sys.exit(run_story([a_verified_copy_stays_until_an_off_site_backup_passes, a_restore_warns_if_the_newest_backup_is_of_a_new_volume]))
+    sys.exit(run_story([a_verified_copy_stays_until_an_off_site_backup_passes, a_restore_needs_an_id_if_the_newest_backup_is_of_a_new_volume]))

@@ -112,23 +112,55 @@ static int switch_and_start(const struct restore_plan *plan, int code)
 
 /* ---- before anything is changed -------------------------------------------------------------- */
 
-/* A volume that takes the name of a removed one soon has a backup, which hides the older data. */
-static void warn_of_backup_after_removal(const struct restore_plan *plan, const char *name,
-                                         const json_t *part)
+/* True if `part` is of a volume that has taken the name of a removed one whose data is still kept,
+ * and nothing had been restored into that volume. */
+static bool is_of_recreated_volume(const struct restore_plan *plan, const char *name,
+                                   const json_t *part)
 {
-    const json_t *kept = cli_volume_find_kept(plan->volumes, name);
-    if (plan->o->options->backup == NULL && plan->o->options->to == NULL && kept != NULL &&
-        cli_fleet_time_field(kept, "made") < cli_fleet_time_field(part, "made")) {
-        (void)client_fail(plan->o->client, CLIENT_OK,
-                          "warning: volume %s was removed and created again, and this backup has "
-                          "only the new volume. For the earlier data, pass --backup with an ID "
-                          "from flotilla backups list",
-                          name);
+    uint64_t last_ms = 0; /* of the last removal or restore before the backup */
+    JSON_IN_FOREACH (kept, json_object_get(plan->volumes, CLI_KEPT_VOLUMES)) {
+        const uint64_t kept_ms = cli_fleet_time_field(kept, "made");
+        if (cli_fleet_field_is(kept, "name", name) &&
+            kept_ms < cli_fleet_time_field(part, "time")) {
+            last_ms = max_u64(last_ms, kept_ms);
+        }
     }
+    return last_ms > 0 && last_ms < cli_fleet_time_field(part, "made");
+}
+
+/* A new, empty volume soon has its own backup, which would hide the removed volume's data. */
+static int check_backup_after_removal(const struct restore_plan *plan, const char *name,
+                                      const json_t *part, bool is_released_command)
+{
+    struct offsite_command_context *o = plan->o;
+    const char *cluster = ""; /* a repository may be shared */
+    const char *earlier = NULL;
+    json_t *backups = NULL;
+    if (o->options->backup != NULL || o->options->to != NULL ||
+        !is_of_recreated_volume(plan, name, part)) {
+        return CLIENT_OK;
+    }
+    CLIENT_TRY(offsite_list_snapshots_by_tag(o, OFFSITE_TAG, &backups));
+    JSON_IN_FOREACH (backup, backups) {
+        if (cli_fleet_field_is(backup, "short_id", client_text(plan->index, "id"))) {
+            cluster = offsite_cluster_of(backup);
+        }
+        if (earlier == NULL && offsite_belongs_to(backup, cluster) &&
+            offsite_has_tag(backup, offsite_sprintf(o, OFFSITE_VOLUME_TAG "%s", name)) &&
+            cli_fleet_time_field(backup, "time") < cli_fleet_time_field(part, "made")) {
+            earlier = client_text(backup, "short_id");
+        }
+    }
+    return client_fail(o->client, is_released_command ? CLIENT_OK : CLIENT_FAILED,
+                       "%s volume %s was removed and created again. For the data of the new "
+                       "volume, pass --backup %s, and for that of the removed one, --backup %s",
+                       is_released_command ? "warning:" : "nothing was changed, because", name,
+                       client_text(plan->index, "id"),
+                       earlier != NULL ? earlier : "with an ID from flotilla backups list");
 }
 
 /* Prints the age of the data, and fails if a dump has no service to load it. */
-static int describe_targets(const struct restore_plan *plan)
+static int describe_targets(const struct restore_plan *plan, bool is_released_command)
 {
     OFFSITE_FOREACH_KEY (at, plan->targets) {
         const char *name = json_object_iter_key(at);
@@ -137,7 +169,7 @@ static int describe_targets(const struct restore_plan *plan)
             offsite_print("The backup of volume %s is from %s.%s", name,
                           offsite_format_age(plan->o, client_text(part, "time")),
                           plan->o->options->as == NULL ? " Later changes are lost." : "");
-            warn_of_backup_after_removal(plan, name, part);
+            CLIENT_TRY(check_backup_after_removal(plan, name, part, is_released_command));
         }
     }
     JSON_IN_FOREACH (volume, json_object_get(plan->volumes, CLI_ANONYMOUS_VOLUMES)) {
@@ -279,7 +311,7 @@ static int run_plan(const struct restore_plan *plan, bool is_released_command)
 {
     struct offsite_command_context *o = plan->o;
     CLIENT_TRY(o->options->node != NULL ? require_live_node(o, o->options->node) : CLIENT_OK);
-    CLIENT_TRY(describe_targets(plan));
+    CLIENT_TRY(describe_targets(plan, is_released_command));
     CLIENT_TRY(confirm_plan(plan, is_released_command));
     CLIENT_TRY(json_object_size(plan->lost) > 0 ? check_node_removal_is_safe(plan) : CLIENT_OK);
     if (json_object_size(plan->services) > 0) {
