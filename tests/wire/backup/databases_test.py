@@ -50,8 +50,6 @@ class Site(SecuredNode):
     def copy_to_staging(self, service: str = "db") -> None:
         """Also checks that `verify` passes only after the whole dump is loaded."""
         backup: dict[str, Any] = json.loads(self.run("deploy", "--check", "--json"))["services"][service]["backup"]
-        for key in ("dump", "restore"):  # as Flotilla runs them
-            backup[key] = "set -o pipefail\n" + backup[key]
         dump = self.shell("production", service, backup["dump"])
         self.shell("staging", service, backup["restore"], dump[:dump.rfind(b"\n", 0, len(dump) * 3 // 4) + 1], succeeds=False)
         self.shell("staging", service, backup["verify"], succeeds=False)
@@ -182,14 +180,37 @@ def the_guides_commands_migrate_to_another_major_version() -> None:
     with site:
         site.add("postgres")
         site.run("deploy")
-        site.shell("production", "db", "psql -c 'CREATE TABLE t AS SELECT 42'")
+        site.shell("production", "db", "psql -c 'CREATE TABLE t AS SELECT 42'; echo $PG_MAJOR >$PGDATA/MAJOR")
         site.run("backups", "schedule")
-        newer = database_images.write(site.fleet.root / "images", "postgres", "99")
+        # Like a real new version, this server does not start on the old files.
+        strict = images.Layer().file("/usr/local/bin/postgres", f'#!/bin/sh\n[ ! -e $PGDATA/MAJOR ] && exec {database_images.postgres_home()}/bin/postgres "$@"\n', 0o755)
+        newer = database_images.write(site.fleet.root / "images", "postgres", "99", [strict])
         site.file.write_text(site.file.read_text().replace(newer.reference.removesuffix("99"), newer.reference))
         site.run("deploy", code=1)
         for line in manual.blocks("docs/guides/databases.md", "Change the major version")[0].text.splitlines():
             site.run(*line.split()[1:])
+        site.fleet.wait_ready("web", 1)
         check(site.shell("production", "db", "echo $PG_MAJOR; psql -Atc 'TABLE t'") == b"99\n42\n", "the new server lacks the rows")
+
+
+def a_released_file_may_change_the_version_and_an_anonymous_database_is_a_problem() -> None:
+    site = Site(PROGRAM)
+    site.fleet.root.chmod(0o755)
+    with site:
+        def deploy(name: str, version: str, **keys: object) -> str:
+            image = database_images.write(site.fleet.root / "images", "redis", version).reference
+            (site.fleet.root / "flotilla.yaml").write_text(json.dumps({"name": name, "image": image, "rollout": {"watch": "off", "healthy": "0s"}, **keys}))
+            return str(site.run("deploy"))
+
+        for version in "7.0", "8.0":
+            check("anonymous" not in deploy("named", version, volumes=["named:/data"]), "a named volume has caused a warning")
+        check("no consistent backup" not in deploy("cache", "7.0", backup={"skip": True}), "backup.skip has caused a warning")
+        check("Redis has its data in an anonymous volume" in deploy("db", "7.0"), "the deployment does not warn")
+        for name in "cache", "db":
+            site.run("exec", name, "redis-cli", "save")
+        site.run("backups", "schedule")
+        rig.wait_until("the copy is a problem", lambda: "volume db-" in site.run("status", code=None), 180, 0.5)
+        check("volume cache-" not in site.run("status", code=None), "backup.skip has caused a problem")
 
 
 if __name__ == "__main__":
@@ -198,4 +219,5 @@ if __name__ == "__main__":
     sys.exit(machines.run_cases([postgres_loads_roles_databases_and_extensions_and_keeps_its_password,
                                  mariadb_loads_users_and_databases_and_keeps_its_password,
                                  redis_keeps_acknowledged_writes_and_a_loaded_dump_when_it_is_killed,
-                                 imported_databases_are_dumped_with_their_own_users, the_guides_commands_migrate_to_another_major_version]))
+                                 imported_databases_are_dumped_with_their_own_users, the_guides_commands_migrate_to_another_major_version,
+                                 a_released_file_may_change_the_version_and_an_anonymous_database_is_a_problem]))

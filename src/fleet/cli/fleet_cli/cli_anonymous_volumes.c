@@ -3,6 +3,7 @@
 #include "fleet/fleet_anonymous.h"
 #include "fleet_cli/cli_deploy.h"
 #include "fleet_cli/cli_volume.h"
+#include "image_config/image_database.h"
 #include "image_config/image_volumes.h"
 #include "json_in/json_in.h"
 #include "level/level.h"
@@ -327,7 +328,22 @@ static bool has_anonymous_volumes_feature(const struct client *client)
     return has;
 }
 
-static void review_paths(struct deploy_service_definition *s, struct bytes paths)
+/* With a named volume, the server's variables or arguments presumably put its data there. */
+static void warn_of_database(const struct deploy_service_definition *s,
+                             const struct image_config *image, struct bytes path)
+{
+    const char *database = image_identify_database(image).name;
+    if (database != NULL && s->manifest.volumes.count == 0 && !s->manifest.backup.skip) {
+        (void)client_fail(&s->work.client, CLIENT_OK,
+                          "warning: %s has its data in an anonymous volume, which gets no "
+                          "consistent backup. Mount a named volume at %.*s and set backup.dump, or "
+                          "set backup.skip if you do not need the data",
+                          database, BYTES_PRINT(path));
+    }
+}
+
+static void review_paths(struct deploy_service_definition *s, const struct image_config *image,
+                         struct bytes paths)
 {
     struct deployed_state state;
     const bool has_feature = paths.len == 0 || has_anonymous_volumes_feature(&s->work.client);
@@ -348,6 +364,7 @@ static void review_paths(struct deploy_service_definition *s, struct bytes paths
             continue;
         }
         describe_path(s, &state, path, is_chosen);
+        warn_of_database(s, image, path);
         if (is_chosen) {
             (void)json_object_set_new(get_or_add(s->json, "rollout", json_object), "order",
                                       json_string("stop-first"));
@@ -368,7 +385,7 @@ int cli_deploy_review_anonymous_volumes(struct deploy_service_definition *s,
                            "limit of %d bytes: mount a common parent directory",
                            FLEET_ANONYMOUS_PATHS_MAX);
     } else if (!s->manifest.job.given) {
-        review_paths(s, buf_bytes(&paths));
+        review_paths(s, image, buf_bytes(&paths));
     }
     buf_done(&paths);
     return code;

@@ -116,7 +116,8 @@ static enum err render_volume(const struct api_fleet_render_params *page,
                        : set->detached_ms != 0                 ? "detached"
                                                                : "ready");
     render_use(out, summary);
-    TRY(api_fleet_render_volume_backup(page, bytes_of_str(directory), set->node, 0, false));
+    TRY(api_fleet_render_volume_backup(page, bytes_of_str(directory), set->node, 0,
+                                       summary->manifest.backup.skip));
     json_out_object_end(out);
     return ERR_OK;
 }
