@@ -57,7 +57,7 @@ def a_dump_that_takes_long_to_load_passes() -> None:
     expect(verify(site, "large", 0), "volume large: passed")
 
 
-def a_failed_stage_of_a_pipeline_fails_as_in_a_restore() -> None:
+def a_failed_stage_of_the_restore_command_fails() -> None:
     site = sites[0]
     deploy(site, name="piped", listen="none", volumes=["piped"], run="exec sleep 9999", backup={"dump": "echo row", "restore": "gunzip | cat"})
     back_up(site)
@@ -70,6 +70,42 @@ def the_files_of_a_running_database_do_not_pass() -> None:
     site.flotilla("exec torn -- sh -c 'echo 15 >$VOLUME_TORN/PG_VERSION'")
     back_up(site)
     expect(verify(site, "torn", 1), "volume torn: not verified", "add backup.dump")
+
+
+def the_files_of_a_stopped_database_do_not_displace_a_dump_that_was_loaded() -> None:
+    site = sites[0]
+    deploy(site, name="idle", listen="none", volumes=["idle"], run="exec sleep 9999", backup={"dump": "echo row", "restore": "cat"})
+    back_up(site)
+    expect(verify(site, "idle", 0), "volume idle: passed")
+    loaded = verification_of(site, "idle")["id"]
+    for name in "idle", "torn":
+        site.flotilla(f"stop {name}")
+    back_up(site)
+    expect(verify(site, "idle torn", 1), "volume idle: not verified", "while idle is running", "volume torn: not verified")
+    back_up(site, "--keep 1")
+    listed = site.flotilla(f"backups list --key {KEY}").splitlines()
+    check([line.split()[0] for line in listed if "idle (verified)" in line] == [loaded], listed)
+
+
+def prepared_files_pass_and_the_status_says_how() -> None:
+    site = sites[0]
+    deploy(site, name="saved", listen="none", volumes=["saved"], run="exec sleep 9999", backup={"prepare": "touch $VOLUME_SAVED/dump.rdb"})
+    back_up(site)
+    expect(verify(site, "saved", 0), "volume saved: passed")
+    expect(site.flotilla("backups status"), "Verification of saved: only checksums")
+
+
+def long_errors_and_paths_are_not_cut_silently() -> None:
+    site = sites[0]
+    deploy(site, name="noisy", listen="none", volumes=["noisy"], run="exec sleep 9999",
+           backup={"dump": "echo row", "restore": f"seq 5000 >&2; printf 'error: \\351 {'é' * 200}\\n' >&2; false"})
+    back_up(site)
+    expect(verify(site, "noisy", 1), "of the errors are left out")
+    expect(verification_of(site, "noisy")["detail"], "éé...")
+    for name, count, error in ("d", 520, "nested more than 512"), ("d" * 255, 17, "File name too long"):
+        site.flotilla("exec noisy -- /usr/bin/python3 -", given=f"import os; os.chdir(os.environ['VOLUME_NOISY'])\nfor _ in range({count}): os.mkdir('{name}'); os.chdir('{name}')")
+        expect(site.flotilla(f"offsite backup {KEY} 2>&1", 1), "no new copy of volume noisy", error)
+        site.flotilla("exec noisy -- sh -c 'rm -r $VOLUME_NOISY/d*'")
 
 
 def a_killed_verification_leaves_nothing_and_raises_no_problem() -> None:
@@ -98,6 +134,7 @@ def a_node_without_disk_space_does_not_start_the_copy() -> None:
 if __name__ == "__main__":
     sys.exit(run_story([a_container_of_an_isolated_environment_is_verified, lack_of_space_means_not_verified,
                         a_corrupt_sqlite_file_fails_and_the_backup_that_passed_is_kept, the_cluster_verifies_the_next_backup_after_a_failure,
-                        a_damaged_repository_fails, a_dump_that_takes_long_to_load_passes, a_failed_stage_of_a_pipeline_fails_as_in_a_restore,
-                        the_files_of_a_running_database_do_not_pass, a_killed_verification_leaves_nothing_and_raises_no_problem,
+                        a_damaged_repository_fails, a_dump_that_takes_long_to_load_passes, a_failed_stage_of_the_restore_command_fails,
+                        the_files_of_a_running_database_do_not_pass, the_files_of_a_stopped_database_do_not_displace_a_dump_that_was_loaded,
+                        prepared_files_pass_and_the_status_says_how, long_errors_and_paths_are_not_cut_silently, a_killed_verification_leaves_nothing_and_raises_no_problem,
                         a_node_without_disk_space_does_not_start_the_copy]))

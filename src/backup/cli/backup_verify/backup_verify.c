@@ -23,6 +23,7 @@ struct verification {
     const char *name;
     const char *id;
     json_t *index;
+    const char *caveat; /* what a check that has passed does not prove; may be "" */
 };
 
 static bool is_backup_listed(struct verification *v)
@@ -35,6 +36,49 @@ static bool is_backup_listed(struct verification *v)
         }
     }
     return false;
+}
+
+/* Returns a service of the volume whose file has the command `key` for that volume, or NULL. */
+static const char *find_service_with_command(struct verification *v, const char *key)
+{
+    JSON_IN_FOREACH (service, json_object_get(v->volume, "services")) {
+        json_t *release = NULL;
+        (void)offsite_current_release(&v->o, client_text(service, "name"), &release);
+        const json_t *file = json_object_get(release, "file");
+        if (cli_fleet_field_is_truthy(json_object_get(file, "backup"), key) &&
+            (strcmp(key, "dump") != 0 || offsite_is_first_volume_of_service(file, v->name))) {
+            return client_text(service, "name");
+        }
+    }
+    return NULL;
+}
+
+/* Judges intact files without a dump. Checksums do not show that a database starts, so such files
+ * must not displace a backup that was loaded, unless the service file relies on backup.prepare. */
+static enum verification_result judge_files_without_dump(struct verification *v, const json_t *part)
+{
+    const char *system = client_text(json_array_get(json_object_get(part, "unsafe"), 0), "system");
+    const bool is_torn = json_is_false(json_object_get(part, "consistent"));
+    const char *dumped = find_service_with_command(v, "dump");
+    if (dumped != NULL) {
+        (void)client_fail(v->o.client, CLIENT_FAILED,
+                          "the files are intact, but the backup has no dump to load; take a backup "
+                          "while %s is running",
+                          dumped);
+    } else if (system[0] == '\0') {
+        return VERIFICATION_PASSED;
+    } else if (!is_torn && find_service_with_command(v, "prepare") != NULL) {
+        v->caveat = offsite_sprintf(
+            &v->o, "only checksums were compared; loading the %s database requires backup.dump",
+            system);
+        return VERIFICATION_PASSED;
+    } else {
+        (void)client_fail(v->o.client, CLIENT_FAILED, "the %s database was %s; add backup.dump",
+                          system,
+                          is_torn ? "copied while in use, and may not start"
+                                  : "copied as files, which no check can load");
+    }
+    return VERIFICATION_NOT_VERIFIED;
 }
 
 static enum verification_result check_backup(struct verification *v)
@@ -53,15 +97,8 @@ static enum verification_result check_backup(struct verification *v)
     const json_t *files = offsite_files_of(part);
     const enum verification_result result =
         files != NULL ? backup_verify_files(o, files) : VERIFICATION_PASSED;
-    const json_t *torn = json_array_get(json_object_get(files, "unsafe"), 0);
-    /* Checksums say nothing about such a copy, so it must not displace a backup that has passed. */
-    if (result == VERIFICATION_PASSED && files == part && torn != NULL &&
-        json_is_false(json_object_get(part, "consistent"))) {
-        (void)client_fail(o->client, CLIENT_FAILED,
-                          "the %s database was copied while in use, and may not start; add "
-                          "backup.dump",
-                          client_text(torn, "system"));
-        return VERIFICATION_NOT_VERIFIED;
+    if (files == part && result == VERIFICATION_PASSED) {
+        return judge_files_without_dump(v, part);
     }
     if (files == part || result == VERIFICATION_FAILED) {
         return result;
@@ -91,6 +128,10 @@ static const char *print_errors(struct offsite_command_context *o, int errors)
         pread(errors, text, ERRORS_READ_MAX, size > ERRORS_READ_MAX ? size - ERRORS_READ_MAX : 0);
     const char *reason = "";
     text[len > 0 ? len : 0] = '\0';
+    if (size > ERRORS_READ_MAX) {
+        offsite_print("  (the first %s of the errors are left out)",
+                      offsite_format_size(o, (uint64_t)size - ERRORS_READ_MAX));
+    }
     for (char *line = NULL; (line = strsep(&text, "\n")) != NULL;) {
         const char *own = strstr(line, "backups verify: ");
         text_hide_controls((uint8_t *)line, strlen(line));
@@ -130,7 +171,7 @@ static enum verification_result verify_capturing_errors(struct verification *v,
     } else {
         result = choose_and_check_backup(v);
         (void)dup2(saved, STDERR_FILENO);
-        *ret_reason = result != VERIFICATION_PASSED ? print_errors(&v->o, errors) : "";
+        *ret_reason = result != VERIFICATION_PASSED ? print_errors(&v->o, errors) : v->caveat;
     }
     (void)close(saved);
     (void)close(errors);
@@ -140,15 +181,17 @@ static enum verification_result verify_capturing_errors(struct verification *v,
 static int verify_volume(struct offsite_command_context *o, const json_t *volume)
 {
     static const char *const RECORDED[] = {"passed", "not_verified", "failed"};
-    static const char *const PRINTED[] = {"passed", "not verified: ", "failed: "};
+    static const char *const PRINTED[] = {"passed", "not verified", "failed"};
     struct verification v = {.o = *o,
                              .volume = volume,
                              .name = client_text(volume, "name"),
-                             .id = client_text(json_object_get(volume, "backup"), "id")};
+                             .id = client_text(json_object_get(volume, "backup"), "id"),
+                             .caveat = ""};
     const char *reason = "";
     const enum verification_result result = verify_capturing_errors(&v, &reason);
     const int code = result == VERIFICATION_PASSED ? mark_between_backups(&v) : CLIENT_FAILED;
-    offsite_print("volume %s: %s%s", v.name, PRINTED[result], reason);
+    offsite_print("volume %s: %s%s%s", v.name, PRINTED[result], reason[0] != '\0' ? ": " : "",
+                  reason);
     const json_t *last = json_object_get(json_object_get(volume, "backup"), "verification");
     const bool is_skipped = result == VERIFICATION_NOT_VERIFIED;
     /* Only a newer backup that passes ends the alert. A backup without a mark is tried again. */

@@ -4,6 +4,7 @@
 #include "fleet/fleet_volume.h"
 #include "map/map.h"
 #include "member/member.h"
+#include "text/text.h"
 
 #include <stdio.h>
 
@@ -24,7 +25,12 @@ static struct bytes setting_name(enum fleet_backup_result_kind kind, struct byte
 
 static void write_text(struct writer *w, struct bytes text)
 {
-    write_blob(w, bytes_of(text.data, min_u64(text.len, FLEET_BACKUP_TEXT_MAX)));
+    const struct bytes mark =
+        text.len > FLEET_BACKUP_TEXT_MAX ? BYTES_LITERAL("...") : BYTES_LITERAL("");
+    text = text_truncate(text, FLEET_BACKUP_TEXT_MAX - mark.len);
+    write_varint(w, text.len + mark.len);
+    write_raw(w, text);
+    write_raw(w, mark);
 }
 
 enum err fleet_backup_result_encode(enum fleet_backup_result_kind kind, struct bytes volume,
