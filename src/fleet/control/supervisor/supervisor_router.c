@@ -437,7 +437,8 @@ void supervisor_schedule_network_plan(struct supervisor *s)
 static bool affects_plan(const struct supervisor_network *network, enum fleet_row_kind kind)
 {
     return kind == FLEET_DEPLOYMENT || kind == FLEET_SERVICE || kind == FLEET_NODE ||
-           (network->plan.len > 0 && (kind == FLEET_INSTANCE || kind == FLEET_REPORT));
+           (network->plan.len > 0 &&
+            (kind == FLEET_RELEASE || kind == FLEET_INSTANCE || kind == FLEET_REPORT));
 }
 
 static void on_routing_changed(struct controller *controller, const struct apply_change *change)

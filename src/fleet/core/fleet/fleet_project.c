@@ -7,6 +7,7 @@
 struct membership_scan {
     struct fleet_membership found;
     bool has_release_without_project;
+    bool has_live_release; /* one that is stable or is being rolled out */
 };
 
 static enum err read_release_project(void *context, const struct fleet_row *row)
@@ -17,13 +18,13 @@ static enum err read_release_project(void *context, const struct fleet_row *row)
     struct bytes name = {NULL, 0};
     struct bytes value;
     struct reader r = reader_of(row->release.manifest);
-    scan->found.is_isolated = false;
-    scan->found.environment = BYTES_LITERAL("");
+    struct bytes environment = BYTES_LITERAL("");
+    bool is_isolated = false;
     while (shape_next(&MANIFEST_SHAPE, &r, &field, &value)) {
         if (field->at == offsetof(struct manifest, isolated)) {
-            scan->found.is_isolated = value.len > 0 && value.data[0] != 0;
+            is_isolated = value.len > 0 && value.data[0] != 0;
         } else if (field->at == offsetof(struct manifest, environment)) {
-            scan->found.environment = value;
+            environment = value;
         } else if (field->at == offsetof(struct manifest, project)) {
             project = value;
         } else if (field->at == offsetof(struct manifest, name) ||
@@ -31,7 +32,13 @@ static enum err read_release_project(void *context, const struct fleet_row *row)
             name = value; /* `short_name` comes later in the row */
         }
     }
-    scan->found.manifest = row->release.manifest;
+    if (row->release.phase <= FLEET_STABLE || !scan->has_live_release) {
+        scan->has_live_release = row->release.phase <= FLEET_STABLE;
+        scan->found.release = row->number;
+        scan->found.manifest = row->release.manifest;
+        scan->found.is_isolated = is_isolated;
+        scan->found.environment = environment;
+    }
     if (project.len > 0) {
         scan->found.project = project;
         scan->found.short_name = name;

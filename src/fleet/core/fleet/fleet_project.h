@@ -2,7 +2,10 @@
  * of other projects.
  *
  * Membership has no row of its own: the newest retained release that names a project decides. A
- * rollback to a release from before an adoption therefore leaves the service in its project. */
+ * rollback to a release from before an adoption therefore leaves the service in its project.
+ *
+ * Isolation and offers come from the current release, which is the newest one that is stable or is
+ * being rolled out. If there is no such release, the newest of all is the current one. */
 #ifndef FLEET_FLEET_PROJECT_H
 #define FLEET_FLEET_PROJECT_H
 
@@ -13,7 +16,8 @@ struct fleet_membership {
     struct bytes project;     /* empty if the service belongs to none */
     struct bytes short_name;  /* the name within the project; empty without a project */
     bool is_adopted;          /* the service has a project, and a release without one */
-    struct bytes manifest;    /* of the newest release */
+    uint32_t release;         /* the number of the current release */
+    struct bytes manifest;    /* that release's */
     bool is_isolated;         /* that release has `isolated` */
     struct bytes environment; /* that release's; empty if it has none */
 };

@@ -125,7 +125,7 @@ static enum err add_claims_of_release(void *context, const struct fleet_row *row
     CHECK(m != NULL); /* the arena has no limit */
     if (manifest_load(row->release.manifest, &claims->arena, m, &reason) == ERR_OK) {
         m->project = project;
-        m->offer.count = row->number == scan->newest ? m->offer.count : 0;
+        m->offer.count = row->number == scan->membership.release ? m->offer.count : 0;
         project_claims_list(m, scan->to);
     }
     return ERR_OK;

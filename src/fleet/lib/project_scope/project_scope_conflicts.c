@@ -11,7 +11,7 @@ struct conflict_scan {
     const struct manifest *converted;
     struct err_note *note;
     struct arena arena;
-    struct manifest other; /* of the newest release of the service that is being compared */
+    struct manifest other; /* of the current release of the service that is being compared */
 };
 
 static bool uses_volume(const struct manifest *m, struct bytes name)
@@ -24,7 +24,7 @@ static bool uses_volume(const struct manifest *m, struct bytes name)
     return false;
 }
 
-/* `other` is the service's own newest release. */
+/* `other` is the service's own current release. */
 static enum err check_volumes_stay(const struct conflict_scan *scan)
 {
     for (uint32_t i = 0; i < scan->written->volumes.count && scan->other.project.len == 0; i++) {
