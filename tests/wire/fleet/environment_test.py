@@ -7,6 +7,7 @@ The services are plain processes or jobs, which need no images. Each case uses n
 import json
 import os
 import pathlib
+import pwd
 import re
 import subprocess
 import sys
@@ -153,6 +154,11 @@ def staging_has_its_own_services_and_generated_secrets() -> None:
     check(release("own", "front")["number"] == 1, "production has changed")
 
 
+def deploy_warns_where_a_process_escapes_isolation() -> None:
+    here = Checkout({**JOB, "name": "escape", "user": pwd.getpwuid(os.geteuid()).pw_name, "env": {"DB": "db.service.consul"}})
+    here.run("deploy --env staging", "can connect to the ports of other projects", "env.DB has a name that ends in .service.consul")
+
+
 def commands_select_an_environment_and_never_another_project() -> None:
     here = Checkout({"project": "pick", "services": {"api": {**WORKER, "run": 'echo "in $WHERE"; exec sleep 600', "env": {"WHERE": "production"}},
                                                      "mail": JOB, "report": JOB},
@@ -255,6 +261,7 @@ def the_commands_of_the_guide_work_with_project_tokens() -> None:
 
 CASES = [overrides_merge_into_the_services, mistakes_in_blocks_and_names_are_reported, the_printed_overrides_resolve_every_clash,
          staging_has_its_own_services_and_generated_secrets, commands_select_an_environment_and_never_another_project,
+         deploy_warns_where_a_process_escapes_isolation,
          from_env_rolls_out_what_staging_runs, one_command_removes_an_environment, the_commands_of_the_guide_work_with_project_tokens]
 
 if __name__ == "__main__":

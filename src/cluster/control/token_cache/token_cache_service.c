@@ -391,13 +391,12 @@ static const struct access_holder *find_process(const struct service_cache *cach
 }
 
 static const struct access_holder *find_container(const struct service_cache *cache,
-                                                  const struct conn *conn)
+                                                  const struct net_addr *peer)
 {
-    struct net_addr peer;
-    if (conn_peer_addr(conn, &peer) != ERR_OK || peer.sa.any.sa_family != AF_INET) {
+    if (peer->sa.any.sa_family != AF_INET) {
         return NULL;
     }
-    const uint32_t address = ntohl(peer.sa.v4.sin_addr.s_addr);
+    const uint32_t address = ntohl(peer->sa.v4.sin_addr.s_addr);
     for (size_t i = 0; i < cache->local_count; i++) {
         const struct service_origin *origin = &cache->locals[i].origin;
         if (origin->addresses[0] == address || origin->addresses[1] == address) {
@@ -432,10 +431,31 @@ const struct access_holder *token_cache_service_of_connection(struct node_edge *
         !search_shims(cache, &socket, known, enforces_identities(edge, cache))) {
         return NULL;
     }
+    struct net_addr peer;
     known->version = cache->version;
-    known->holder =
-        err == ERR_OK ? find_process(cache, &socket, known->shim) : find_container(cache, conn);
+    known->holder = err == ERR_OK ? find_process(cache, &socket, known->shim)
+                    : conn_peer_addr(conn, &peer) == ERR_OK ? find_container(cache, &peer)
+                                                            : NULL;
     return known->holder;
+}
+
+const struct access_holder *token_cache_service_of_sender(struct node_edge *edge,
+                                                          const struct net_addr *from,
+                                                          const struct net_addr *to, bool is_udp)
+{
+    const struct service_cache *cache = token_cache_services(edge);
+    struct conn_origin socket;
+    if (cache == NULL || !cache->has_isolated || cache->local_count == 0) {
+        return NULL;
+    }
+    const struct access_holder *who =
+        net_addr_is_loopback(from) ? NULL : find_container(cache, from);
+    const struct net_addr here = net_addr_with_port(to, net_addr_port(from));
+    const bool is_local = net_addr_is_loopback(from) || net_addr_eq(from, &here);
+    if (who == NULL && is_local && conn_origin_of_socket(from, to, is_udp, &socket) == ERR_OK) {
+        who = find_process(cache, &socket, 0);
+    }
+    return who != NULL && who->table != NULL ? who : NULL;
 }
 
 const struct access_holder *token_cache_service_by_secret(struct node_edge *edge,

@@ -31,6 +31,11 @@ bool token_cache_has_isolated_service(struct node_edge *edge);
 const struct access_holder *token_cache_service_for_isolation(struct node_edge *edge,
                                                               const struct conn *conn,
                                                               const uint8_t *hash);
+/* Likewise, for a protocol without tokens: returns the deployed service on this node that has sent
+ * a packet from `from` to `to`. A process is recognized only by its own user or cgroup. */
+const struct access_holder *token_cache_service_of_sender(struct node_edge *edge,
+                                                          const struct net_addr *from,
+                                                          const struct net_addr *to, bool is_udp);
 /* If a deployed service has opened the connection, records for the service map that it has listed
  * the instances of `service`. */
 void token_cache_record_lookup(struct node_edge *edge, const struct conn *conn,

@@ -177,7 +177,8 @@ struct dns_response_builder {
     struct dns_request *request;
     const struct dns_cfg *cfg; /* the node's settings, or those of the agent that sent the query */
     struct dnsmsg_writer w;
-    const struct access_holder *who; /* token for ACL checks; NULL if no checks are made */
+    const struct access_holder *who;     /* token for ACL checks; NULL if no checks are made */
+    const struct access_holder *service; /* the deployed service that has sent the query, or NULL */
     uint16_t flags;
     /* true if the response depends on the client's subnet; see dnsmsg_response_rcode_and_flags */
     bool is_for_subnet;

@@ -1,4 +1,5 @@
 /* Writes the DNS records for services, nodes and addresses. */
+#include "access/access_isolation.h"
 #include "clk/clk_now.h"
 #include "coordinate_controller/coordinate_controller.h"
 #include "discovery/discovery_list_reads.h"
@@ -34,7 +35,9 @@ struct dns_answer_section_builder {
 static bool token_may_read(const struct dns_answer_section_builder *answer,
                            enum access_resource resource, struct bytes name)
 {
-    return answer->who == NULL || access_may(answer->who, resource, ACCESS_READ, name);
+    return (answer->who == NULL || access_may(answer->who, resource, ACCESS_READ, name)) &&
+           (resource != ACCESS_SERVICE ||
+            !access_isolation_denies_call(answer->reply->service, name));
 }
 
 static bool target_passes_filters(void *context, const struct dns_target_set *set,
@@ -366,6 +369,7 @@ static enum err authorize_and_load_targets(struct dns_answer_section_builder *an
 {
     const struct dns_request *request = answer->reply->request;
     answer->who = answer->reply->who;
+    name = kind == DNS_SERVICE ? access_cluster_name(answer->reply->service, name) : name;
     if (kind == DNS_SERVICE && !token_may_read(answer, ACCESS_SERVICE, name)) {
         return ERR_NOT_FOUND;
     }

@@ -6,6 +6,7 @@
 #include "dns/dns_agent_override.h"
 #include "log/log.h"
 #include "token_cache/token_cache_denials.h"
+#include "token_cache/token_cache_service.h"
 #include "token_use/token_use.h"
 
 #define TRUNCATION_LOG_PAUSE CLK_S(60)
@@ -212,6 +213,18 @@ static enum dns_outcome authorize_request(const struct dns_request *request,
     return DNS_ANSWERED;
 }
 
+static const struct access_holder *find_calling_service(const struct dns_request *request)
+{
+    const struct dns_thread_state *edge = request->edge;
+    struct net_addr peer = request->path.peer;
+    struct net_addr here =
+        net_addr_with_port(request->path.local.len > 0 ? &request->path.local : &edge->cfg->addr,
+                           net_addr_port(&edge->cfg->addr));
+    net_addr_unmap(&peer);
+    net_addr_unmap(&here);
+    return token_cache_service_of_sender(edge->node, &peer, &here, request->conn == NULL);
+}
+
 /* Handles a name that this zone cannot resolve: forwards the query to a recursor if that is
  * allowed, and otherwise responds immediately. */
 static void forward_or_reject(struct dns_response_builder *reply,
@@ -312,6 +325,9 @@ static bool resolve_current_name(struct dns_response_builder *reply)
         answer_soa_or_ns_query(reply, subject.domain);
         return true;
     }
+    if (subject.kind != DNS_FOREIGN) {
+        reply->service = find_calling_service(request);
+    }
     predict_denial(reply, &subject);
     size_t count = reply->w.counts[DNSMSG_ANSWER];
     enum err err = dns_records_write(reply, &subject, type, &owner, &alias);
@@ -366,6 +382,7 @@ void dns_respond(struct dns_request *request, struct bytes message, enum dnsmsg_
     reply.cfg = is_relayed ? &override.cfg : edge->cfg;
     request->agent_recurses = is_relayed && override.agent_recurses;
     uint64_t made = edge->zone.sets_built;
+    reply.service = NULL;
     request->alias_count = 0;
     begin_response(&reply, request);
     reply.flags |= DNSMSG_AA;

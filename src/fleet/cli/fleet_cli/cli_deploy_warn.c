@@ -362,6 +362,33 @@ static void warn_of_published_credentials(const struct client *client, const str
     }
 }
 
+/* A node tells a process's packets and DNS queries from others by the process's user. */
+static void warn_of_gaps_in_isolation(const struct deploy_service_definition *s)
+{
+    static const char ZONE[] = ".service.consul";
+    const struct manifest *m = &s->manifest;
+    if (!m->isolated || manifest_is_container(m)) {
+        return;
+    }
+    if (m->user.len > 0) {
+        (void)client_fail(&s->work.client, CLIENT_OK,
+                          "warning: %s can connect to the ports of other projects, because it sets "
+                          "\"user\"; remove that key to isolate the service",
+                          s->name);
+    }
+    for (uint32_t i = 0; i < m->env.count; i++) {
+        const struct bytes value = m->env.at[i].text;
+        if (value.len > 0 && memmem(value.data, value.len, ZONE, strlen(ZONE)) != NULL) {
+            (void)client_fail(
+                &s->work.client, CLIENT_OK,
+                "warning: env.%.*s has a name that ends in %s, which a forwarder such "
+                "as systemd-resolved may resolve to another project's service; remove "
+                "that ending",
+                BYTES_PRINT(m->env.at[i].name), ZONE);
+        }
+    }
+}
+
 void cli_deploy_warn_of_settings(const struct deploy_command *d,
                                  const struct deploy_service_definition *s)
 {
@@ -378,6 +405,7 @@ void cli_deploy_warn_of_settings(const struct deploy_command *d,
     warn_of_literal_references(&s->work.client, "meta", &s->manifest.meta);
     warn_of_published_credentials(&s->work.client, &s->manifest);
     warn_of_unknown_needs(d, s);
+    warn_of_gaps_in_isolation(s);
     cli_deploy_warn_of_spring_overrides(d, s);
     if (s->drops_scheme) {
         (void)client_fail(&s->work.client, CLIENT_OK,

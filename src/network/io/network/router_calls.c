@@ -40,7 +40,7 @@ static uint32_t find_user_of_client(int fd, const struct net_addr *client)
     struct net_addr called = {.len = sizeof(struct sockaddr_in)};
     struct conn_origin origin;
     return getsockopt(fd, SOL_IP, SO_ORIGINAL_DST, &called.sa.v4, &called.len) == 0 &&
-                   conn_origin_of_socket(client, &called, &origin) == ERR_OK
+                   conn_origin_of_socket(client, &called, false, &origin) == ERR_OK
                ? origin.uid
                : 0;
 }

@@ -98,12 +98,54 @@ static bool resolve_address(struct bytes plan, struct netplan_name_scope scope,
     return false;
 }
 
+/* The node's resolvers would look up a name below service.consul without knowing the caller, so
+ * the plan responds to an isolated container itself. NAME.service.consul and
+ * _NAME._tcp.service.consul then mean NAME. Returns false for a name outside that zone. */
+static bool find_consul_service(const struct dnsmsg_name *wanted, struct dnsmsg_name *ret_name)
+{
+    static const char ZONE[] = "\7service\6consul";
+    struct bytes labels[DNSMSG_LABELS_MAX];
+    struct dnsmsg_name lower;
+    size_t count = 0;
+    dnsmsg_name_lower(wanted, &lower);
+    if (!dnsmsg_name_is_in_zone(&lower, bytes_of(ZONE, sizeof(ZONE)), labels, &count) ||
+        count == 0) {
+        return false;
+    }
+    const bool is_rfc2782 = labels[0].data[0] == '_';
+    return dnsmsg_name_from_text(is_rfc2782 ? bytes_from(labels[0], 1) : labels[count - 1],
+                                 ret_name);
+}
+
+/* The first TCP port of a virtual address is the service's main port. */
+static void write_service_record(struct bytes plan, uint32_t address,
+                                 const struct dnsmsg_name *wanted, const struct dnsmsg_name *target,
+                                 struct dnsmsg_writer *w)
+{
+    struct reader r = reader_of(plan);
+    for (struct netplan_entry entry; netplan_read_entry(&r, &entry);) {
+        if (entry.kind == NETPLAN_SERVICE && entry.address == address && !entry.is_udp) {
+            uint8_t head[] = {0, 1, 0, 1, 0, 0}; /* priority, weight and port */
+            dnsmsg_put_u16(head + 4, entry.port);
+            (void)dnsmsg_write_record(
+                w, &(struct dnsmsg_record_to_write){.type = DNSMSG_SRV,
+                                                    .ttl_s = NAME_TTL_S,
+                                                    .owner_at = DNSMSG_HEADER,
+                                                    .owner = dnsmsg_name_bytes(wanted),
+                                                    .before = bytes_of(head, sizeof(head)),
+                                                    .names = {dnsmsg_name_bytes(target)}});
+            return;
+        }
+    }
+}
+
 size_t netplan_build_dns_response(struct bytes plan, uint32_t source, struct bytes query,
                                   bool must_respond, uint8_t *dest)
 {
     struct dnsmsg_query parsed;
     struct dnsmsg_writer w;
     struct dnsmsg_name host_name;
+    struct dnsmsg_name service;
     enum dnsmsg_rcode code = DNSMSG_NOERROR;
     uint8_t data[sizeof(uint32_t)];
     if (!dnsmsg_read_query(query, &parsed, &code) || code != DNSMSG_NOERROR) {
@@ -113,9 +155,10 @@ size_t netplan_build_dns_response(struct bytes plan, uint32_t source, struct byt
     const struct netplan_name_scope scope = find_scope_of_container(plan, source);
     const bool is_pointer =
         parsed.question.type == DNSMSG_PTR && resolve_address(plan, scope, wanted, &host_name);
-    const uint32_t address = resolve_name(plan, scope, wanted);
+    const bool is_consul = scope.is_isolated && find_consul_service(wanted, &service);
+    const uint32_t address = resolve_name(plan, scope, is_consul ? &service : wanted);
     const bool is_known = is_pointer || address != 0;
-    if (!is_known && !must_respond) {
+    if (!is_known && !is_consul && !must_respond) {
         return 0;
     }
     dnsmsg_write_begin(&w, dest, DNSMSG_PLAIN_MAX, &parsed);
@@ -130,7 +173,12 @@ size_t netplan_build_dns_response(struct bytes plan, uint32_t source, struct byt
                                           .before = is_pointer ? dnsmsg_name_bytes(&host_name)
                                                                : bytes_of(data, sizeof(data))});
     }
-    const struct dnsmsg_response_rcode_and_flags end = {
-        .flags = DNSMSG_QR | DNSMSG_RA, .code = is_known ? DNSMSG_NOERROR : DNSMSG_SERVFAIL};
+    if (is_consul && address != 0 && parsed.question.type == DNSMSG_SRV) {
+        write_service_record(plan, address, wanted, &service, &w);
+    }
+    const struct dnsmsg_response_rcode_and_flags end = {.flags = DNSMSG_QR | DNSMSG_RA,
+                                                        .code = is_known    ? DNSMSG_NOERROR
+                                                                : is_consul ? DNSMSG_NXDOMAIN
+                                                                            : DNSMSG_SERVFAIL};
     return dnsmsg_write_end(&w, &end);
 }

@@ -69,9 +69,13 @@ static enum err decode_response(const uint8_t *data, size_t len, struct conn_ori
     return ERR_OK;
 }
 
-enum err conn_origin_of_socket(const struct net_addr *from, const struct net_addr *to,
+enum err conn_origin_of_socket(const struct net_addr *from, const struct net_addr *to, bool is_udp,
                                struct conn_origin *ret_origin)
 {
+    /* For UDP, the kernel finds the socket that would receive a datagram from the source. */
+    const struct net_addr *source = is_udp ? to : from;
+    const struct net_addr *destination = is_udp ? from : to;
+
     struct {
         struct nlmsghdr head;
         struct inet_diag_req_v2 body;
@@ -79,17 +83,17 @@ enum err conn_origin_of_socket(const struct net_addr *from, const struct net_add
                           .nlmsg_type = SOCK_DIAG_BY_FAMILY,
                           .nlmsg_flags = NLM_F_REQUEST},
                  .body = {.sdiag_family = (uint8_t)from->sa.any.sa_family,
-                          .sdiag_protocol = IPPROTO_TCP,
+                          .sdiag_protocol = is_udp ? IPPROTO_UDP : IPPROTO_TCP,
                           .idiag_states = UINT32_MAX,
-                          .id = {.idiag_sport = htons(net_addr_port(from)),
-                                 .idiag_dport = htons(net_addr_port(to)),
+                          .id = {.idiag_sport = htons(net_addr_port(source)),
+                                 .idiag_dport = htons(net_addr_port(destination)),
                                  /* also finds a socket that is bound to that interface */
                                  .idiag_if = LOOPBACK_INTERFACE,
                                  .idiag_cookie = {INET_DIAG_NOCOOKIE, INET_DIAG_NOCOOKIE}}}};
 
     uint8_t response[RESPONSE_BYTES] = {0};
-    copy_ip(from, request.body.id.idiag_src);
-    copy_ip(to, request.body.id.idiag_dst);
+    copy_ip(source, request.body.id.idiag_src);
+    copy_ip(destination, request.body.id.idiag_dst);
     const int fd = socket(AF_NETLINK, SOCK_DGRAM | SOCK_CLOEXEC | SOCK_NONBLOCK, NETLINK_SOCK_DIAG);
     if (fd < 0) {
         return ERR_IO;
@@ -115,7 +119,7 @@ enum err conn_find_origin(const struct conn *conn, struct conn_origin *ret_origi
     if (conn_peer_addr(conn, &peer) != ERR_OK || conn_local_addr(conn, &here) != ERR_OK) {
         return ERR_CLOSED;
     }
-    const enum err err = conn_origin_of_socket(&peer, &here, ret_origin);
+    const enum err err = conn_origin_of_socket(&peer, &here, false, ret_origin);
     /* After a reset, the peer's socket is gone, and another one may have taken its port. */
     return is_connected(conn->tcp.fd) ? err : ERR_CLOSED;
 }

@@ -22,10 +22,10 @@ uint64_t conn_cookie(const struct conn *conn);
 /* Describes the peer's socket. Returns ERR_NOT_FOUND if the connection is open and its peer
  * is in another network namespace or on another machine. Other errors: ERR_CLOSED, ERR_IO. */
 ERR_CHECKED enum err conn_find_origin(const struct conn *conn, struct conn_origin *ret_origin);
-/* Describes the TCP socket that has connected from `from` to `to`. Errors: ERR_NOT_FOUND,
- * ERR_IO. */
+/* Describes the TCP socket that has connected from `from` to `to`, or the UDP socket that has sent
+ * a datagram that way. Errors: ERR_NOT_FOUND, ERR_IO. */
 ERR_CHECKED enum err conn_origin_of_socket(const struct net_addr *from, const struct net_addr *to,
-                                           struct conn_origin *ret_origin);
+                                           bool is_udp, struct conn_origin *ret_origin);
 /* True if the process `pid` or one of its descendants has the socket open. Sees only the processes
  * that this process may trace. Adds the number of threads and files that it has examined, at most
  * CONN_ORIGIN_SEARCH_MAX, to `steps`. */
