@@ -20,7 +20,6 @@ export const status = {
   'the server was not started as root, or nftables is not installed': '服务器不是以 root 身份启动的，或者未安装 nftables',
   'the process does not run as its service\'s own user': '该进程没有以其服务专属的用户运行',
   'the node\'s address is not an IPv4 address': '该节点的地址不是 IPv4 地址',
-  'waiting for {0} consecutive free ports (--fleet-ports)': '正在等待 {0} 个连续的空闲端口（--fleet-ports）',
   'waiting for a free port from {0} to {1} (--fleet-ports)': '正在等待 {0} 到 {1} 之间的空闲端口（--fleet-ports）',
   'waiting for volume {0}: {1:status}': '正在等待数据卷 {0}：{1}',
   'the service is exclusive, and is waiting for a quorum to confirm its lease': '该服务为独占服务，正在等待多数节点确认其租约',

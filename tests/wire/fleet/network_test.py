@@ -29,6 +29,7 @@ from rig import check, wait_until  # noqa: E402
 
 OWNER = 1  # the server's user
 OUTSIDE = "10.0.0.200"  # a machine outside the cluster, which has no route to containers
+SECOND_ADDRESS = "10.0.0.102"  # of the second machine
 REDIS = 'exec redis-server --bind "$HOST" --port "$PORT" --protected-mode no --save "" --dir /tmp --set-proc-title no'
 # A name server that gives every name the address 192.0.2.7.
 NAME_SERVER = """
@@ -285,11 +286,15 @@ def all_ports_are_open_within_a_project_only():
     nothing_is_left()
 
 
+def fixed_port(project: str) -> int:
+    return 5432 if project == "shop" else 5433
+
+
 def deploy_page(project: str, name: str, node: int, is_container: bool = False, **file: Any) -> None:
-    """The service responds with PROJECT/NAME. A process does so on a second port too."""
+    """The service responds with PROJECT/NAME. A process does so on a second assigned port and on a fixed port too."""
     serve = f"echo {project}/{name} >/tmp/index.html; "
     if not is_container:
-        serve += 'busybox httpd -f -p "$PORT_ADMIN" -h /tmp & '
+        serve += f'busybox httpd -f -p "$PORT_ADMIN" -h /tmp & busybox httpd -f -p {fixed_port(project)} -h /tmp & '
         file = {"private_tmp": True, "ports": ["admin"], **file}
     deploy(name, node, is_container, project=project, run=serve + 'exec busybox httpd -f -p "$PORT" -h /tmp', port=80, **file)
 
@@ -313,12 +318,35 @@ def expect_pages(caller: str, wanted: dict[str, str]) -> None:
         raise rig.Failure(f"the calls of {caller} returned {wrong}") from failure
 
 
+def check_unreported_ports_are_closed() -> None:
+    """While its server is stopped, the second node reports no new listener, as if an instance had just started."""
+    first, second = cluster.all[:2]
+    as_user = {name: ["setpriv", f"--reuid={first.on(*exec_command(name, 'id -u')).strip()}"] for name in ("p1", "stage-p1", "stage-p2")}
+
+    def connects(caller: str, port: int) -> bool:
+        return "root:" in first.on(*as_user[caller], "timeout", "1", "busybox", "wget", "-qO-", f"http://10.0.0.2:{port}/passwd", expected=None)
+    second.server.send_signal(signal.SIGSTOP)
+    programs = [second.spawn(*user, "busybox", "httpd", "-f", "-p", port, "-h", "/etc") for user, port in (([], 29999), (as_user["stage-p2"], 5999))]
+    try:
+        wait_until("both programs listen", lambda: second.on("ss", "-Hltn", "sport = 29999 or sport = 5999").count("LISTEN") == 2)
+        check(not connects("p1", 29999) and not connects("p1", 5999), "an unreported port is open")
+        second.server.send_signal(signal.SIGCONT)
+        wait_until("the ports open", lambda: connects("p1", 29999) and connects("stage-p1", 5999), 60, 0.1)
+    finally:
+        second.server.send_signal(signal.SIGCONT)
+        for program in programs:
+            program.kill()
+            program.wait()
+
+
 def an_isolated_project_and_the_others_reach_only_their_own_services() -> None:
     places = {"p1": (1, False), "p2": (2, False), "c1": (1, True), "c2": (2, True)}
     first = cluster.all[0]
     resolvers = [machine.spawn(sys.executable, "-c", NAME_SERVER) for machine in cluster.all[:2]]
+    cluster.all[1].on("ip", "address", "add", f"{SECOND_ADDRESS}/24", "dev", "eth0")
     for name, place in places.items():
         deploy_page("shop", name, *place, aliases=[f"{name}-of-shop"], **({"publish": ["18080:80"]} if name == "c2" else {}))
+    first.request("PUT", "/v1/agent/service/register", {"Name": "unmanaged", "Port": 1})
     release = f"! busybox wget -qO- http://{ready('p1')[0]['address']}/"
     for name, place in places.items():
         deploy_page("stage", name, *place, isolated=True, aliases=[f"{name}-of-stage"], **({"release": release} if name == "p2" else {}))
@@ -326,7 +354,7 @@ def an_isolated_project_and_the_others_reach_only_their_own_services() -> None:
     running = {service: ready(service)[0] for service in services}
     admin = {service: first.on(*exec_command(service, "echo $PORT_ADMIN")).strip() for service in ("p1", "p2", "stage-p1", "stage-p2")}
     for caller, (own, own_name) in services.items():
-        wanted = {"http://10.0.0.2:18080/": "shop/c2"}
+        wanted = {f"http://10.0.0.{number}:18080/": "shop/c2" if own == "shop" else "" for number in (1, 2, 3)}
         for callee, (project, name) in services.items():
             page = f"{project}/{name}" if project == own else ""
             host, port = running[callee]["address"].split(":")
@@ -334,17 +362,30 @@ def an_isolated_project_and_the_others_reach_only_their_own_services() -> None:
             if places[name][1]:
                 addresses += [f"10.213.{int(port) // 256}.{int(port) % 256}", running[callee]["id"]]
             else:
-                addresses += [f"{host}:{admin[callee]}", *([f"127.0.0.1:{admin[callee]}"] if name == own_name else [])]
+                addresses += [f"{host}:{admin[callee]}", f"{host}:{fixed_port(project)}"]
+                addresses += [f"127.0.0.1:{admin[callee]}", f"127.0.0.1:{fixed_port(project)}"] if name == own_name else []
+                addresses += [f"{SECOND_ADDRESS}:{fixed_port(project)}"] if name == "p2" else []
             wanted |= {f"http://{address}/": page for address in addresses}
             if not places[own_name][1] and (project == "stage" or own == "shop"):
                 wanted[f"--header 'X-Service: {callee}' http://127.0.0.1:8080/"] = page
+        if places[own_name][1] and own == "stage":
+            wanted |= {"http://c1.service.consul/": "stage/c1", "http://c1-of-shop.service.consul/": ""}
         expect_pages(caller, wanted)
+    check(machines.run("curl", "-sS", "http://10.0.0.2:18080/") == "shop/c2\n", "the published port is closed to other machines")
+    check_unreported_ports_are_closed()
     for caller, hidden in ("p1", "stage"), ("stage-p1", "shop"):
+        # The first name means the caller's own project, and the second is outside that project.
+        own_port = running[caller.replace("p1", "p2")]["address"].split(":")[1]
+        lookups = f"for name in p2 {'stage-p2' if caller == 'p1' else 'unmanaged'}; do busybox nslookup -type=srv $name.service.consul 127.0.0.1:8600; done"
+        records = first.on(*exec_command(caller, lookups), expected=None)
+        check(re.findall(r"service = 1 \d+ (\d+)", records) == [own_port], f"{caller} finds {records}")
         hosts = first.on(*exec_command(caller, "cat /etc/hosts"))
         check(hidden not in hosts.partition("# Services")[2], hosts)
     for resolver in resolvers:
         resolver.kill()
         resolver.wait()
+    first.request("PUT", "/v1/agent/service/deregister/unmanaged")
+    cluster.all[1].on("ip", "address", "delete", f"{SECOND_ADDRESS}/24", "dev", "eth0")
     remove(*services)
     nothing_is_left()
 
@@ -376,6 +417,9 @@ def a_call_across_isolation_requires_needs_and_a_current_offer() -> None:
         expect_mail("")
         check("shop/mail" not in client.communicate("\n", timeout=60)[0], "an open connection outlasts the offer")
     check(first.on("curl", "-sS", f"http://{address}/") == "shop/mail\n", "the instance has stopped")
+    deploy_page("shop", "mail", 2, protocol="http", release="false")
+    expect_mail("shop/mail")
+    expect_pages("needless", {f"http://{address}/": ""})
     wait_until("the node reports the service", lambda: b"The service unfiltered can connect" in first.request("GET", "/v1/flotilla/problems").body, 60, 0.2)
     resolver.kill()
     resolver.wait()

@@ -82,10 +82,17 @@ static bool is_in_wanted_group(const struct backend_search *search,
             (state == FLEET_UNREADY && search->query->is_in_project));
 }
 
+/* Only the ports of a container have a host port, which a colon follows. */
+static struct bytes reported_container_ports(const struct fleet_instance_report *report)
+{
+    return bytes_find(report->ports, ':') < report->ports.len ? report->ports : BYTES_LITERAL("");
+}
+
 /* Returns 0 if the report names no port. */
 static uint16_t first_reported_port(const struct fleet_instance_report *report)
 {
-    struct bytes digits = bytes_of(report->ports.data, bytes_find(report->ports, ':'));
+    const struct bytes ports = reported_container_ports(report);
+    struct bytes digits = bytes_of(ports.data, bytes_find(ports, ':'));
     uint64_t port = 0;
     if (digits.len == 0) {
         digits = report->address;
@@ -132,7 +139,7 @@ static enum err consider_reported(void *context, const struct fleet_row *row)
     const struct backend_instance instance = {.node = row->instance.node,
                                               .host = text_host_of(reported.report.address),
                                               .port = first_reported_port(&reported.report),
-                                              .ports = reported.report.ports};
+                                              .ports = reported_container_ports(&reported.report)};
     if (instance.port == 0 || is_barred_by_registry(query->catalog, row) ||
         (instance.ports.len == 0 && may_be_container(query->fleet, row))) {
         return ERR_OK;

@@ -212,7 +212,8 @@ static enum err read_reported_main_port(void *context, const struct fleet_row *r
     struct manifest_port port;
     uint16_t *main = context;
     const struct bytes ports = row->report.ports;
-    if (manifest_parse_port(bytes_of(ports.data, bytes_find(ports, ',')), &port)) {
+    if (manifest_parse_port(bytes_of(ports.data, bytes_find(ports, ',')), &port) &&
+        port.node_port != 0) {
         *main = port.number;
     }
     return ERR_OK;

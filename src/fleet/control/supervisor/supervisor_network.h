@@ -35,6 +35,14 @@ struct service_relay_port {
     bool is_used;
 };
 
+/* A port that a process has opened, although the node has not assigned it. */
+struct fixed_port {
+    char service[MANIFEST_NAME_MAX + 1];
+    struct netplan_endpoint at; /* the address is 0 unless the socket has one IPv4 address */
+    bool is_udp;
+    bool is_loopback;
+};
+
 /* The address of a node that is registered under a host name. */
 struct resolved_host {
     struct supervisor *supervisor;
@@ -60,6 +68,11 @@ struct supervisor_network {
     /* as of the last plan, one bit for each slot of another node's container */
     uint8_t foreign_slots[(UINT16_MAX + 1) / 8];
     struct problem_source problem_source;
+
+    /* The results of the last scan of listeners; both are empty without separated services. */
+    struct buf fixed_ports; /* array of struct fixed_port */
+    struct buf listeners;   /* the value of NETWORK_LISTENERS_LABEL */
+    clk_ns scan_at;
 
     /* The nodes on other machines, by ID, as of the last plan; see supervisor_is_node_silent. */
     bool is_remote[NODE_ID_MAX + 1];
@@ -116,6 +129,7 @@ struct network_plan_builder {
     struct buf written; /* array of uint32_t: the users and hosts files that have an entry */
     uint8_t own_slots[(UINT16_MAX + 1) / 8];
     struct netplan_endpoint overlay_links[NODE_ID_MAX + 1]; /* by node ID; 0 if unknown */
+    struct bytes listeners[NODE_ID_MAX + 1]; /* by node ID: the value of NETWORK_LISTENERS_LABEL */
 
     /* The service that is being planned: */
     struct arena arena;
@@ -140,11 +154,9 @@ static inline bool network_plan_is_this_machine(const struct network_plan_builde
     return address == p->own_address || netplan_is_loopback(address);
 }
 
-/* Reports name only a process's first port. If this is true, the other ports follow that port, so
- * that all nodes can filter the connections to them. */
-static inline bool network_has_adjacent_ports(const struct manifest *manifest)
+static inline uint8_t network_protocol(bool is_udp)
 {
-    return manifest->isolated || manifest->offer.count > 0;
+    return is_udp ? IPPROTO_UDP : IPPROTO_TCP;
 }
 
 static inline bool network_plan_is_isolated(const struct network_plan_builder *p)
@@ -156,7 +168,7 @@ static inline void network_plan_callee(struct network_plan_builder *p, uint32_t 
                                        uint16_t port)
 {
     separation_write_callee(&p->separation, &p->plan, p->member,
-                            (struct netplan_endpoint){address, port});
+                            (struct netplan_endpoint){address, port}, 0);
 }
 
 /* supervisor_network.c */
@@ -218,6 +230,14 @@ void network_plan_own_instances(struct network_plan_builder *p);
  * instances. */
 ERR_CHECKED enum err network_plan_instances_of(struct network_plan_builder *p,
                                                const struct fleet_row *deployment);
+/* Writes that a port of another node leads to p->member, at all addresses of that node. */
+void network_plan_remote_callee(struct network_plan_builder *p, uint32_t node, uint16_t port,
+                                bool is_udp);
+/* Writes the fixed ports of this node, and opens the ports of other programs on other nodes. */
+void network_plan_listeners(struct network_plan_builder *p);
+/* Formats the `ports` of a process's report. */
+struct bytes supervised_process_ports_text(const struct supervised_instance *it,
+                                           char dest[NETWORK_PORTS_TEXT_MAX]);
 enum err supervisor_list_network_problems(struct problem_source *source,
                                           struct problem_list *found);
 

@@ -4,6 +4,8 @@
 #include "text/text.h"
 #include "text/url.h"
 
+#include <stdio.h>
+
 /* ---- this node's instances ------------------------------------------------------------------- */
 
 static struct netplan_endpoint target_of_listener(const struct net_addr *listener)
@@ -185,6 +187,94 @@ void network_plan_own_instances(struct network_plan_builder *p)
     }
 }
 
+/* ---- listeners ------------------------------------------------------------------------------- */
+
+struct bytes supervised_process_ports_text(const struct supervised_instance *it,
+                                           char dest[NETWORK_PORTS_TEXT_MAX])
+{
+    const struct buf *fixed = &it->supervisor->network->fixed_ports;
+    size_t len = 0;
+    for (size_t i = 1; i < MANIFEST_PORTS_MAX && it->ports[i].number != 0; i++) {
+        len += (size_t)snprintf(dest + len, NETWORK_PORTS_TEXT_MAX - len, "%u,%u/udp,",
+                                it->ports[i].number, it->ports[i].number);
+    }
+    for (size_t at = 0; at < fixed->len && len + sizeof("65535/udp,") <= NETWORK_PORTS_TEXT_MAX;
+         at += sizeof(struct fixed_port)) {
+        const struct fixed_port *port = (const void *)(fixed->data + at);
+        if (!port->is_loopback && strcmp(port->service, it->key.name) == 0) {
+            len += (size_t)snprintf(dest + len, NETWORK_PORTS_TEXT_MAX - len, "%u%s,",
+                                    port->at.port, port->is_udp ? "/udp" : "");
+        }
+    }
+    return bytes_of(dest, len > 0 ? len - 1 : 0);
+}
+
+/* Takes the next item from a value of NETWORK_LISTENERS_LABEL. */
+static bool next_listed_item(struct bytes *rest, struct bytes *ret_item)
+{
+    *ret_item = bytes_of(rest->data, bytes_find(*rest, '+'));
+    *rest = ret_item->len < rest->len ? bytes_from(*rest, ret_item->len + 1) : BYTES_LITERAL("");
+    return ret_item->len > 0;
+}
+
+/* Skips the addresses that this machine has too, such as that of a bridge of Docker. */
+static bool next_remote_address(const struct network_plan_builder *p, struct bytes *rest,
+                                uint32_t *ret_address)
+{
+    struct net_addr addr;
+    for (struct bytes item;
+         next_listed_item(rest, &item) && net_addr_make(item, 0, &addr) == ERR_OK;) {
+        struct bytes own = buf_bytes(&p->supervisor->network->listeners);
+        bool is_own = false;
+        for (struct bytes own_item; !is_own && next_listed_item(&own, &own_item);) {
+            is_own = bytes_eq(own_item, item);
+        }
+        if (!is_own) {
+            *ret_address = supervisor_ipv4_of(&addr);
+            return true;
+        }
+    }
+    return false;
+}
+
+void network_plan_remote_callee(struct network_plan_builder *p, uint32_t node, uint16_t port,
+                                bool is_udp)
+{
+    struct bytes rest = p->listeners[node];
+    for (struct netplan_endpoint at = {0, port}; next_remote_address(p, &rest, &at.address);) {
+        separation_write_callee(&p->separation, &p->plan, p->member, at, network_protocol(is_udp));
+    }
+}
+
+static void plan_other_programs(struct network_plan_builder *p, struct bytes listeners)
+{
+    struct bytes items = listeners;
+    for (struct bytes item; next_listed_item(&items, &item);) {
+        struct manifest_port port;
+        struct bytes rest = manifest_parse_port(item, &port) ? listeners : BYTES_LITERAL("");
+        for (uint32_t address = 0; next_remote_address(p, &rest, &address);) {
+            const struct netplan_entry entry = {.kind = NETPLAN_CALLEE,
+                                                .port = network_protocol(port.is_udp)};
+            network_plan_write_entry(p, entry, (struct netplan_endpoint){address, port.number});
+        }
+    }
+}
+
+void network_plan_listeners(struct network_plan_builder *p)
+{
+    const struct buf *fixed = &p->supervisor->network->fixed_ports;
+    for (size_t at = 0; at < fixed->len; at += sizeof(struct fixed_port)) {
+        const struct fixed_port *port = (const void *)(fixed->data + at);
+        separation_write_callee(
+            &p->separation, &p->plan,
+            access_find_member(p->separation.members, bytes_of_str(port->service)), port->at,
+            network_protocol(port->is_udp));
+    }
+    for (uint32_t node = 1; node <= NODE_ID_MAX && p->separation.is_filtered; node++) {
+        plan_other_programs(p, p->listeners[node]);
+    }
+}
+
 /* ---- the instances of all nodes -------------------------------------------------------------- */
 
 struct instance_walk {
@@ -279,7 +369,7 @@ static void plan_replaced_instance(struct network_plan_builder *p,
     }
     for (struct bytes text; text_next_item(&ports, &text);) {
         struct manifest_port port;
-        if (manifest_parse_port(text, &port)) {
+        if (manifest_parse_port(text, &port) && port.node_port != 0) {
             netplan_write_target(&w, (struct netplan_endpoint){instance->address, port.node_port});
         }
     }
@@ -294,20 +384,25 @@ static void plan_reported_callee(struct network_plan_builder *p,
 {
     const uint32_t address =
         network_plan_is_this_machine(p, instance->address) ? 0 : instance->address;
-    const bool has_adjacent =
-        network_has_adjacent_ports(&p->manifest) && !manifest_is_container(&p->manifest);
     struct bytes ports = instance->report.ports;
     char host[NODE_HOST_PORT_MAX];
     uint16_t first = 0;
     if (text_parse_host_port(instance->report.address, host, sizeof(host), &first) == ERR_OK) {
-        for (uint32_t i = 0; i <= (has_adjacent ? p->manifest.ports.count : 0); i++) {
-            network_plan_callee(p, address, (uint16_t)(first + i));
-        }
+        network_plan_callee(p, address, first);
     }
     for (struct bytes text; text_next_item(&ports, &text);) {
         struct manifest_port port;
-        if (manifest_parse_port(text, &port) && port.node_port != 0) {
+        if (!manifest_parse_port(text, &port)) {
+            continue;
+        }
+        if (port.node_port != 0) {
             network_plan_callee(p, address, port.node_port);
+        } else {
+            separation_write_callee(&p->separation, &p->plan, p->member,
+                                    (struct netplan_endpoint){address, port.number},
+                                    network_protocol(port.is_udp));
+            network_plan_remote_callee(p, (uint8_t)instance->row->instance.node, port.number,
+                                       port.is_udp);
         }
     }
     if (instance->slot != 0) {
@@ -326,6 +421,7 @@ static enum err plan_reported_instance(void *context, const struct fleet_row *ro
                    ERR_NOT_FOUND));
     const struct bytes ports = reported.report.ports;
     const bool is_container =
+        bytes_find(ports, ':') < ports.len &&
         text_parse_u64(bytes_of(ports.data, bytes_find(ports, ':')), &slot) == ERR_OK &&
         slot >= NETPLAN_SLOT_MIN && slot <= UINT16_MAX;
     const bool is_replaced = row->instance.role == FLEET_SERVER &&

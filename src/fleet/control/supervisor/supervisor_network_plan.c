@@ -124,7 +124,7 @@ static enum err find_backends(struct network_plan_builder *p, struct bytes name,
 
 /* ---- all ports within a project -------------------------------------------------------------- */
 
-static enum err read_overlay_label(void *context, const struct fleet_row *row)
+static enum err read_network_labels(void *context, const struct fleet_row *row)
 {
     struct network_plan_builder *p = context;
     const struct bytes prefix = BYTES_LITERAL(NETWORK_OVERLAY_LABEL "=");
@@ -132,6 +132,9 @@ static enum err read_overlay_label(void *context, const struct fleet_row *row)
     for (struct bytes label; row->number <= NODE_ID_MAX && text_next_item(&labels, &label);) {
         const size_t colon = bytes_find(label, ':');
         uint64_t port = 0;
+        if (bytes_has_prefix(label, BYTES_LITERAL(NETWORK_LISTENERS_LABEL))) {
+            p->listeners[row->number] = bytes_from(label, strlen(NETWORK_LISTENERS_LABEL));
+        }
         if (bytes_has_prefix(label, prefix) && colon < label.len &&
             text_parse_u64(bytes_from(label, colon + 1), &port) == ERR_OK) {
             const uint32_t address = supervisor_resolve_ipv4(
@@ -295,6 +298,18 @@ static void read_call_flags(struct network_plan_builder *p, struct bytes name,
     }
 }
 
+/* Other nodes may publish at other addresses than this one. */
+static void plan_published_callee(struct network_plan_builder *p, const struct netplan_entry *entry,
+                                  bool is_loopback_port)
+{
+    separation_write_callee(&p->separation, &p->plan, p->member,
+                            (struct netplan_endpoint){entry->address, entry->port},
+                            network_protocol(entry->is_udp));
+    for (uint32_t node = 1; node <= NODE_ID_MAX && !is_loopback_port; node++) {
+        network_plan_remote_callee(p, node, entry->port, entry->is_udp);
+    }
+}
+
 /* Plans the published ports of a release, except those that `is_planned` has. Appends them to
  * `planned`, an array of struct manifest_port. */
 static enum err plan_published_ports(struct network_plan_builder *p, struct bytes name,
@@ -311,19 +326,19 @@ static enum err plan_published_ports(struct network_plan_builder *p, struct byte
         }
         const uint8_t proxy =
             port.is_udp ? 0 : manifest_proxy_protocol_version(&p->manifest, port.number);
+        const bool is_loopback = manifest_is_loopback_port(&p->manifest, port);
         const struct netplan_entry entry = {
             .kind = proxy != 0 ? NETPLAN_PROXY_RELAY : NETPLAN_RELAY,
             .slot = proxy | call_flags_of_port(p, port.is_udp, false),
             .is_udp = port.is_udp,
-            .address = manifest_is_loopback_port(&p->manifest, port)
-                           ? NETPLAN_LOOPBACK
-                           : p->supervisor->cfg.publish_address,
+            .address = is_loopback ? NETPLAN_LOOPBACK : p->supervisor->cfg.publish_address,
             .port = port.node_port != 0 ? port.node_port : port.number,
             .name = name};
         if (!p->is_planned[port.is_udp][entry.port]) {
             port.node_port = entry.port;
             CHECK_OK(buf_append(planned, bytes_of(&port, sizeof(port))));
             write_entry_for_backends(p, entry, port.number);
+            plan_published_callee(p, &entry, is_loopback);
             note_sleeping_service(p, entry.slot);
             CHECK_OK(buf_printf(p->published, "%s%u/%s", p->published->len > 0 ? "+" : "",
                                 entry.port, port.is_udp ? "udp" : "tcp"));
@@ -617,7 +632,7 @@ static enum err plan_perimeter(struct network_plan_builder *p)
 static enum err read_separation(struct network_plan_builder *p, uint32_t level)
 {
     struct access_members members = {0};
-    if (level >= LEVEL_FIFTH && p->supervisor->instances.count > 0) {
+    if (level >= LEVEL_FIFTH) {
         TRY(service_identity_list_members(p->txn, &p->members, &members));
     }
     separation_init(&p->separation, members);
@@ -647,12 +662,13 @@ static enum err build_network_plan_in_txn(void *context, struct table_txn *txn)
     network_plan_own_instances(p);
     if (p->has_callers_by_name || p->separation.is_filtered) {
         p->own_address = supervisor_resolve_ipv4(s, bytes_of_str(s->advertised_host));
-        TRY(fleet_each_row(txn, FLEET_NODE, bytes_of(NULL, 0), read_overlay_label, p));
+        TRY(fleet_each_row(txn, FLEET_NODE, bytes_of(NULL, 0), read_network_labels, p));
     }
     if (!s->removal.is_removed) {
         TRY(fleet_each_row(txn, FLEET_DEPLOYMENT, bytes_of(NULL, 0), plan_service, p));
     }
     TRY(plan_stable_ports(p));
+    network_plan_listeners(p);
     TRY(plan_remote_nodes(p));
     if (p->has_containers || p->has_remote_containers) {
         plan_overlay(p, memchr(network->is_remote, true, sizeof(network->is_remote)) != NULL);

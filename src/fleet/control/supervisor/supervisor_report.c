@@ -96,6 +96,9 @@ static struct fleet_row build_instance_report(const struct supervised_instance *
         can_report_ports(it->supervisor)) {
         row.report.ports = supervised_ports_text(it, texts->ports);
     }
+    if (it->memo.mapped_count == 0 && it->supervisor->network->has_separated_services) {
+        row.report.ports = supervised_process_ports_text(it, texts->ports);
+    }
     if (it->identity.has_token && !fleet_state_is_final(it->state) &&
         can_report_ports(it->supervisor)) {
         row.report.token_hash = bytes_of(it->identity.hash, sizeof(it->identity.hash));
@@ -285,6 +288,11 @@ static void encode_resource_offer(const struct supervisor *s, struct buf *to)
         const size_t used = strlen(labels);
         (void)snprintf(labels + used, sizeof(labels) - used, "," ROUTER_PORTS_LABEL "%.*s",
                        BYTES_PRINT(published));
+    }
+    if (s->network->listeners.len > 0) {
+        const size_t used = strlen(labels);
+        (void)snprintf(labels + used, sizeof(labels) - used, "," NETWORK_LISTENERS_LABEL "%.*s",
+                       BYTES_PRINT(buf_bytes(&s->network->listeners)));
     }
     char warning[FLEET_TEXT_MAX];
     const struct bytes shim_warning =

@@ -50,13 +50,6 @@ static bool has_started_primary(const struct supervised_instance *it)
             primary->lifecycle.was_ready);
 }
 
-static void release_ports(struct supervised_instance *it)
-{
-    for (size_t i = 0; i < MANIFEST_PORTS_MAX; i++) {
-        ports_release(&it->supervisor->ports, &it->ports[i]);
-    }
-}
-
 /* The network plan must have a port before the process listens on it. */
 static enum err allocate_process_ports(struct supervised_instance *it, size_t count,
                                        struct err_note *note)
@@ -70,12 +63,6 @@ static enum err allocate_process_ports(struct supervised_instance *it, size_t co
         if (it->ports[i].number == 0) {
             it->awaited_plan = 0;
             TRY(ports_allocate(&s->ports, &s->host, &it->ports[i], note));
-        }
-        if (network_has_adjacent_ports(&it->manifest) &&
-            it->ports[i].number != it->ports[0].number + i) {
-            release_ports(it);
-            return err_note_set(note, ERR_IN_USE,
-                                "waiting for %zu consecutive free ports (--fleet-ports)", count);
         }
     }
     return ERR_OK;
@@ -128,5 +115,7 @@ void supervised_release_resources(struct supervised_instance *it)
     supervised_static_free_old_releases(it);
     mem_free(it->dir);
     supervised_network_release(it);
-    release_ports(it);
+    for (size_t i = 0; i < MANIFEST_PORTS_MAX; i++) {
+        ports_release(&it->supervisor->ports, &it->ports[i]);
+    }
 }

@@ -1,5 +1,5 @@
 /* Computes the network plan again after each change, and sends it to the router. See
- * supervisor_network.h. No timer runs while the plan is empty. */
+ * supervisor_network.h. No timer runs while the plan is empty and no services are separated. */
 #include "log/log.h"
 #include "mem/mem.h"
 #include "network/router.h"
@@ -7,6 +7,7 @@
 #include "text/text.h"
 
 #include <errno.h>
+#include <ifaddrs.h>
 #include <signal.h>
 #include <sys/socket.h>
 #include <unistd.h>
@@ -399,6 +400,8 @@ static bool has_silence_changed(const struct supervisor_network *network)
     return false;
 }
 
+static void scan_listeners_if_due(struct supervisor_network *network, clk_ns now);
+
 static void on_network_timer(struct loop_timer *timer)
 {
     struct supervisor_network *network = CONTAINER_OF(timer, struct supervisor_network, timer);
@@ -415,12 +418,14 @@ static void on_network_timer(struct loop_timer *timer)
         compute_plan(network, has_warning || network->must_repeat);
         exchange_with_router(network);
     }
+    scan_listeners_if_due(network, now);
     if (network->is_sending) {
         loop_timer_after(loop, timer, CLK_MS(1) + (now - min_u64(now, network->sent_at)) / 8,
                          on_network_timer);
     } else if (network->is_stale) {
         loop_timer_set(loop, timer, network->plan_at, on_network_timer);
-    } else if (network->plan.len > 0 || network->warning.text[0] != '\0') {
+    } else if (network->plan.len > 0 || network->warning.text[0] != '\0' ||
+               network->has_separated_services) {
         loop_timer_after(loop, timer, network->has_sleeping_service ? WAKE_EVERY : CHECK_EVERY,
                          on_network_timer);
     }
@@ -541,6 +546,99 @@ static void on_perimeter_changed(void *self)
     supervisor_schedule_offer(self);
 }
 
+/* ---- listeners ------------------------------------------------------------------------------- */
+
+struct listener_scan {
+    struct supervisor *supervisor;
+    struct buf fixed_ports;
+    struct buf listeners;
+};
+
+static void list_machine_addresses(struct buf *to)
+{
+    struct ifaddrs *all = NULL;
+    if (getifaddrs(&all) != 0) {
+        return;
+    }
+    for (const struct ifaddrs *one = all; one != NULL; one = one->ifa_next) {
+        struct net_addr addr = {0};
+        if (one->ifa_addr != NULL && one->ifa_addr->sa_family == AF_INET) {
+            memcpy(&addr.sa, one->ifa_addr, sizeof(addr.sa.v4));
+        }
+        const uint32_t address = supervisor_ipv4_of(&addr);
+        if (address != 0 && !netplan_is_loopback(address) && address != NETPLAN_GATEWAY &&
+            address < NETPLAN_SERVICES) {
+            CHECK_OK(
+                buf_printf(to, "%s" NETPLAN_IP, to->len > 0 ? "+" : "", NETPLAN_IP_PRINT(address)));
+        }
+    }
+    freeifaddrs(all);
+}
+
+/* An unconnected UDP socket with an ephemeral port belongs to a client. */
+static void note_listener(void *context, const struct listening_socket *socket)
+{
+    struct listener_scan *scan = context;
+    struct supervisor *s = scan->supervisor;
+    const uint16_t port = net_addr_port(&socket->addr);
+    const bool is_in_range = port >= s->cfg.port_first && port <= s->cfg.port_last;
+    const struct bytes service = find_service_of_socket(s, socket);
+    if (is_in_range ? is_assigned_port(s, port)
+                    : socket->is_udp && port >= NETPLAN_EPHEMERAL_PORT_MIN) {
+        return;
+    }
+    struct fixed_port fixed;
+    memset(&fixed, 0, sizeof(fixed)); /* scans are compared as bytes */
+    fixed.at.address = supervisor_ipv4_of(&socket->addr);
+    fixed.at.port = port;
+    fixed.is_udp = socket->is_udp;
+    fixed.is_loopback = net_addr_is_loopback(&socket->addr);
+    if (service.len > 0) {
+        CHECK_OK(bytes_to_cstr(service, fixed.service, sizeof(fixed.service)));
+        CHECK_OK(buf_append(&scan->fixed_ports, bytes_of(&fixed, sizeof(fixed))));
+    } else if (is_in_range && !fixed.is_loopback && !netplan_is_service_user(socket->uid) &&
+               scan->listeners.len > 0) {
+        CHECK_OK(buf_printf(&scan->listeners, "+%u/%s", port, socket->is_udp ? "udp" : "tcp"));
+    }
+}
+
+/* Moves `found` to `kept`, and returns whether they have differed. */
+static bool keep_result(struct buf *kept, struct buf found)
+{
+    const bool has_changed = !bytes_eq(buf_bytes(kept), buf_bytes(&found));
+    buf_done(kept);
+    *kept = found;
+    return has_changed;
+}
+
+/* The kernel announces no new listener. A node that advertises a loopback address has no other
+ * machines to inform. */
+static void scan_listeners_if_due(struct supervisor_network *network, clk_ns now)
+{
+    struct supervisor *s = network->supervisor;
+    struct listener_scan scan = {.supervisor = s};
+    if (network->has_separated_services && now < network->scan_at) {
+        return;
+    }
+    buf_init(&scan.fixed_ports, SIZE_MAX);
+    buf_init(&scan.listeners, SIZE_MAX);
+    if (network->has_separated_services) {
+        network->scan_at = now + CHECK_EVERY / 2;
+        if (!net_addr_is_loopback(&s->host)) {
+            list_machine_addresses(&scan.listeners);
+        }
+        sockets_each_listener(note_listener, &scan);
+    }
+    const bool has_new_label = keep_result(&network->listeners, scan.listeners);
+    if (keep_result(&network->fixed_ports, scan.fixed_ports) || has_new_label) {
+        network->is_stale = true;
+        supervisor_schedule_offer(s);
+        MAP_FOREACH (node, &s->instances) {
+            supervised_schedule_evaluation(CONTAINER_OF(node, struct supervised_instance, by_key));
+        }
+    }
+}
+
 /* ---- opening and closing --------------------------------------------------------------------- */
 
 void supervisor_network_open(struct supervisor *s)
@@ -618,6 +716,8 @@ void supervisor_network_close(struct supervisor *s)
     buf_done(&network->plan);
     buf_done(&network->planned_ports);
     buf_done(&network->settled_ports);
+    buf_done(&network->fixed_ports);
+    buf_done(&network->listeners);
     mem_free(network->hosts);
     mem_free(network);
     s->network = NULL;

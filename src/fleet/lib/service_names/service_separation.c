@@ -131,7 +131,8 @@ static uint32_t find_or_write_group(struct separation *separation, struct writer
 }
 
 void separation_write_callee(struct separation *separation, struct writer *w,
-                             const struct access_member *callee, struct netplan_endpoint at)
+                             const struct access_member *callee, struct netplan_endpoint at,
+                             uint8_t protocol)
 {
     uint8_t storage[NETPLAN_TARGET_BYTES];
     struct buf target = {.data = storage, .cap = sizeof(storage), .max = sizeof(storage)};
@@ -141,6 +142,7 @@ void separation_write_callee(struct separation *separation, struct writer *w,
         netplan_write_target(&target_writer, at);
         netplan_write_entry(w, &(struct netplan_entry){.kind = NETPLAN_CALLEE,
                                                        .address = group,
+                                                       .port = protocol,
                                                        .targets = buf_bytes(&target)});
     }
 }

@@ -30,9 +30,11 @@ void separation_add_caller(struct separation *separation, struct writer *w,
 /* True if `caller`, a service whose `needs` names `callee`, may call that service. */
 bool separation_allows_need(const struct separation *separation, struct bytes caller,
                             struct bytes callee);
-/* Writes that `at`, in the form of a target of NETPLAN_CALLEE, leads to `callee`. */
+/* Writes that `at`, in the form of a target of NETPLAN_CALLEE, leads to `callee`. `protocol` is
+ * IPPROTO_TCP, IPPROTO_UDP, or 0 for both. */
 void separation_write_callee(struct separation *separation, struct writer *w,
-                             const struct access_member *callee, struct netplan_endpoint at);
+                             const struct access_member *callee, struct netplan_endpoint at,
+                             uint8_t protocol);
 /* Writes the NETPLAN_PROJECT_NAME `entry` for each project that may call `callee`, if isolation
  * hides the callee's cluster-wide names from that project. */
 void separation_write_name(const struct separation *separation, struct writer *w,

@@ -11,6 +11,9 @@
 
 /* Begins the names of the node's labels, and of the ports that it keeps for itself. */
 #define PERIMETER_OWN_PREFIX "flotilla."
+/* The node label with the machine's IPv4 addresses, and with the ports of --fleet-ports at which
+ * other programs listen, as in "10.0.0.2+203.0.113.2+27017/tcp". */
+#define NETWORK_LISTENERS_LABEL PERIMETER_OWN_PREFIX "listeners="
 
 enum {
     PERIMETER_LABELS_MAX = 1152 /* with the terminating zero */
@@ -75,7 +78,7 @@ void perimeter_note_tunnel_state(struct perimeter *perimeter, struct reader *mes
 void perimeter_format_labels(const struct perimeter *perimeter, char dest[PERIMETER_LABELS_MAX]);
 /* True if a node with these labels has tested its tunnel to `node`. */
 bool perimeter_labels_reach(struct bytes labels, uint8_t node);
-/* True if the label is one of those of perimeter_format_labels. */
+/* True if the label is one of those of perimeter_format_labels, or NETWORK_LISTENERS_LABEL. */
 bool perimeter_is_own_label(struct bytes label);
 
 #endif

@@ -16,9 +16,7 @@
 
 enum {
     /* Limit (bytes): The file of the flag `--firewall-clients`. */
-    FIREWALL_CLIENTS_MAX = 1024 * 1024,
-    /* Clients bind their UDP sockets from here up, as net.ipv4.ip_local_port_range has it. */
-    EPHEMERAL_PORT_FIRST = 32768
+    FIREWALL_CLIENTS_MAX = 1024 * 1024
 };
 
 struct listener_scan {
@@ -63,7 +61,7 @@ static void judge_listener(void *context, const struct listening_socket *socket)
     const bool is_in_range = port >= env->port_first && port <= env->port_last;
     uint8_t *verdict = &scan->verdicts[socket->is_udp][port];
     if (net_addr_is_loopback(&socket->addr) || (is_in_range && socket->uid != 0) ||
-        (socket->is_udp && port >= EPHEMERAL_PORT_FIRST)) {
+        (socket->is_udp && port >= NETPLAN_EPHEMERAL_PORT_MIN)) {
         return;
     }
     const struct bytes service = env->service_of(env->self, socket);

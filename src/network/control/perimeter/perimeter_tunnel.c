@@ -122,7 +122,8 @@ bool perimeter_labels_reach(struct bytes labels, uint8_t node)
 bool perimeter_is_own_label(struct bytes label)
 {
     return bytes_has_prefix(label, BYTES_LITERAL(TUNNEL_LABEL "=")) ||
-           bytes_has_prefix(label, BYTES_LITERAL(REACHES_LABEL "="));
+           bytes_has_prefix(label, BYTES_LITERAL(REACHES_LABEL "=")) ||
+           bytes_has_prefix(label, BYTES_LITERAL(NETWORK_LISTENERS_LABEL));
 }
 
 static uint16_t take_port(struct bytes *text)

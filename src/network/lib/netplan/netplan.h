@@ -55,6 +55,8 @@
 enum {
     NETPLAN_BYTES_MAX = 8 * 1024 * 1024,
     NETPLAN_SLOT_MIN = 1024,
+    /* The kernel chooses ports from here up, as net.ipv4.ip_local_port_range has it. */
+    NETPLAN_EPHEMERAL_PORT_MIN = 32768,
     NETPLAN_NAME_MAX = 253,
     NETPLAN_TARGET_BYTES = 6,
     NETPLAN_PROXY_HEADER_MAX = 64,
@@ -126,8 +128,9 @@ enum netplan_entry_kind {
      * user as its address or a slot as its port. Unless `port` is NETPLAN_ISOLATED, they also admit
      * all callers that are not isolated. */
     NETPLAN_CALLEE_GROUP,
-    /* The targets lead to the group `address`. The address 0 stands for this machine, and the port
-     * 0 for all ports. Of several entries with one target, the first counts. */
+    /* The targets lead to the group `address`; the group 0 admits all callers. In a target, the
+     * address 0 stands for this machine, and the port 0 for all ports. `port` is IPPROTO_TCP,
+     * IPPROTO_UDP, or 0 for both. Of several entries with one target, the first counts. */
     NETPLAN_CALLEE
 };
 

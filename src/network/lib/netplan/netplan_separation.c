@@ -7,10 +7,14 @@
  * Source: nft(8) of nftables 1.0.6. */
 #include "netplan/netplan_priv.h"
 
+#include <netinet/in.h>
 #include <stdlib.h>
 
-/* An instance that has just started on another machine is not in the plan yet. An isolated caller
- * may therefore use only the known ports of that machine's range. */
+/* An instance that has just started on another machine is not in the plan yet. A caller may
+ * therefore use only the known ports of that machine's range.
+ *
+ * Nor is a port that a process has just opened by itself. Until it is, the chain `listening` drops
+ * an isolated process's SYN-ACK, so the caller's next SYN is checked against the new plan. */
 /* clang-format off */
 static const char FIXED_RULES[] =
     "chain separation {\n"
@@ -19,14 +23,22 @@ static const char FIXED_RULES[] =
     "  ip daddr 127.215.0.1 goto separated\n"
     "  ip daddr vmap @callee_addresses\n"
     "  meta l4proto != { tcp, udp } accept\n"
-    "  fib daddr type local th dport vmap @callee_ports\n"
-    "  ip daddr . th dport vmap @callee_endpoints\n"
+    "  ip daddr . meta l4proto . th dport vmap @callee_endpoints\n"
+    "  fib daddr type local meta l4proto . th dport vmap @callee_ports\n"
     "  ct state new ip daddr @other_machines goto unknown_ports\n"
     "}\n"
+    "chain listening {\n"
+    "  ip saddr . meta l4proto . th sport vmap @callee_endpoints\n"
+    "  meta l4proto . th sport vmap @callee_ports\n"
+    "  drop\n"
+    "}\n"
     "chain separation_output { type filter hook output priority -130;\n"
+    "  tcp flags & (syn | ack) == syn | ack tcp sport < 32768 meta skuid @isolated_users"
+    " goto listening\n"
     "  meta skuid @filtered_users goto separation\n"
     "}\n"
     "chain separation_prerouting { type filter hook prerouting priority -130;\n"
+    "  ip daddr { 10.213.0.1, 127.0.0.11 } meta l4proto { tcp, udp } th dport 53 accept\n"
     "  iifname $links ip saddr @filtered_containers goto separation\n"
     "}\n";
 
@@ -36,6 +48,9 @@ static const char DECLARATIONS[] =
     "set filtered_containers { type ipv4_addr; }\n"
     "set isolated_containers { type ipv4_addr; }\n"
     "set other_machines { type ipv4_addr; }\n"
+    "chain callees_0 {\n"
+    "  accept\n"
+    "}\n"
     "chain separated {\n"
     "  meta l4proto tcp reject with tcp reset\n"
     "  reject\n"
@@ -86,10 +101,6 @@ static enum err write_rules_of_entry(const struct netplan_entry *entry, struct b
                           NETPLAN_IP_PRINT(entry->address),
                           NETPLAN_IP_PRINT(netplan_target_at(entry->targets, 0).address));
     }
-    if ((entry->kind == NETPLAN_RELAY || entry->kind == NETPLAN_PROXY_RELAY) &&
-        !netplan_is_loopback(entry->address)) {
-        return buf_printf(to, "chain unknown_ports {\nth dport %u accept\n}\n", entry->port);
-    }
     /* The kernel's datagrams of the overlay and the tunnel keep the user of the inner packet. */
     if (entry->kind == NETPLAN_OVERLAY_PEER || entry->kind == NETPLAN_TUNNEL_PEER) {
         const uint16_t port = entry->kind == NETPLAN_TUNNEL_PEER
@@ -104,13 +115,14 @@ static enum err write_rules_of_entry(const struct netplan_entry *entry, struct b
 
 struct callee {
     struct netplan_endpoint at;
+    bool is_udp;
     uint32_t group;
     size_t order;
 };
 
 static uint64_t key_of_callee(const struct callee *callee)
 {
-    return (uint64_t)callee->at.address << 16 | callee->at.port;
+    return (uint64_t)callee->at.address << 17 | (uint64_t)callee->at.port << 1 | callee->is_udp;
 }
 
 static int compare_callees(const void *a, const void *b)
@@ -123,6 +135,18 @@ static int compare_callees(const void *a, const void *b)
     return (x->order > y->order) - (x->order < y->order);
 }
 
+/* A callee without a port is listed once, for all protocols. */
+static void add_callee(struct buf *callees, const struct netplan_entry *entry,
+                       struct netplan_endpoint at)
+{
+    for (int is_udp = 0; is_udp <= (at.port != 0); is_udp++) {
+        const struct callee callee = {at, is_udp, entry->address, callees->len};
+        if (entry->port != (is_udp ? IPPROTO_TCP : IPPROTO_UDP)) {
+            CHECK_OK(buf_append(callees, bytes_of(&callee, sizeof(callee))));
+        }
+    }
+}
+
 /* Fills `callees` with a sorted array of struct callee. */
 static void list_callees(struct bytes plan, uint32_t tag, struct buf *callees)
 {
@@ -130,12 +154,11 @@ static void list_callees(struct bytes plan, uint32_t tag, struct buf *callees)
     for (struct netplan_entry entry; netplan_read_entry(&r, &entry);) {
         const size_t count = entry.kind == NETPLAN_CALLEE ? netplan_target_count(entry.targets) : 0;
         for (size_t i = 0; i < count; i++) {
-            struct callee callee = {netplan_target_at(entry.targets, i), entry.address,
-                                    callees->len};
-            CHECK_OK(buf_append(callees, bytes_of(&callee, sizeof(callee))));
-            if (netplan_is_virtual(callee.at.address)) {
-                callee.at.address = netplan_address_for_processes(callee.at.address, tag);
-                CHECK_OK(buf_append(callees, bytes_of(&callee, sizeof(callee))));
+            struct netplan_endpoint at = netplan_target_at(entry.targets, i);
+            add_callee(callees, &entry, at);
+            if (netplan_is_virtual(at.address)) {
+                at.address = netplan_address_for_processes(at.address, tag);
+                add_callee(callees, &entry, at);
             }
         }
     }
@@ -149,7 +172,9 @@ static enum err write_callee(const struct callee *callee, struct buf *to)
 {
     const struct netplan_endpoint at = callee->at;
     TRY(at.address == 0 ? ERR_OK : buf_printf(to, NETPLAN_IP, NETPLAN_IP_PRINT(at.address)));
-    TRY(at.port == 0 ? ERR_OK : buf_printf(to, "%s%u", at.address != 0 ? " . " : "", at.port));
+    TRY(at.port == 0 ? ERR_OK
+                     : buf_printf(to, "%s%s . %u", at.address != 0 ? " . " : "",
+                                  callee->is_udp ? "udp" : "tcp", at.port));
     return buf_printf(to, " : goto callees_%u,\n", callee->group);
 }
 
@@ -174,9 +199,10 @@ static enum err write_callee_map(const struct buf *callees, const char *head, bo
 static enum err write_callee_maps(const struct buf *callees, struct buf *to)
 {
     TRY(write_callee_map(callees, "callee_addresses { type ipv4_addr", true, false, to));
-    TRY(write_callee_map(callees, "callee_ports { type inet_service", false, true, to));
-    return write_callee_map(callees, "callee_endpoints { type ipv4_addr . inet_service", true, true,
-                            to);
+    TRY(write_callee_map(callees, "callee_ports { type inet_proto . inet_service", false, true,
+                         to));
+    return write_callee_map(
+        callees, "callee_endpoints { type ipv4_addr . inet_proto . inet_service", true, true, to);
 }
 
 enum err netplan_write_separation_chains(struct bytes plan, uint32_t tag, struct buf *to)
@@ -192,8 +218,8 @@ enum err netplan_write_separation_chains(struct bytes plan, uint32_t tag, struct
     for (struct netplan_entry entry; netplan_read_entry(&r, &entry);) {
         TRY(write_rules_of_entry(&entry, to));
     }
-    TRY(buf_printf(to, "chain unknown_ports {\nth dport %u-%u goto unless_isolated\n}\n",
-                   range.port, range.slot));
+    TRY(buf_printf(to, "chain unknown_ports {\nth dport %u-%u goto separated\n}\n", range.port,
+                   range.slot));
     buf_init(&callees, SIZE_MAX);
     list_callees(plan, tag, &callees);
     const enum err err = write_callee_maps(&callees, to);

@@ -3,6 +3,7 @@
 #include "dnsmsg/dnsmsg.h"
 #include "service_names/service_names.h"
 
+#include <netinet/in.h>
 #include <setjmp.h>
 #include <stdarg.h>
 
@@ -91,6 +92,32 @@ static void a_name_wins_over_an_alias_and_the_first_alias_over_the_second(void *
     add_name(NETPLAN_ALIAS, "my_store.internal", DB);
     check_response(query_for("db", DNSMSG_A), DNSMSG_NOERROR, DB);
     check_response(query_for("my_store.internal", DNSMSG_A), DNSMSG_NOERROR, CACHE);
+}
+
+static void an_isolated_container_resolves_only_its_own_consul_names(void **state)
+{
+    (void)state;
+    const struct netplan_endpoint none = {0};
+    uint8_t response[DNSMSG_PLAIN_MAX];
+    add_name(NETPLAN_NAME, "cache", CACHE);
+    add_entry((struct netplan_entry){.kind = NETPLAN_PROJECT_MEMBER,
+                                     .address = NETPLAN_ISOLATED,
+                                     .port = SLOT,
+                                     .slot = SLOT},
+              none, 0);
+    add_entry(
+        (struct netplan_entry){
+            .kind = NETPLAN_PROJECT_NAME, .address = DB, .slot = SLOT, .name = BYTES_LITERAL("db")},
+        none, 0);
+    add_entry((struct netplan_entry){.kind = NETPLAN_SERVICE, .address = DB, .port = 5432}, none,
+              0);
+    source = NETPLAN_CONTAINERS | SLOT;
+    check_response(query_for("primary.DB.service.consul", DNSMSG_A), DNSMSG_NOERROR, DB);
+    check_response(query_for("cache.service.consul", DNSMSG_A), DNSMSG_NXDOMAIN, 0);
+    const struct bytes query = query_for("_db._tcp.service.consul", DNSMSG_SRV);
+    const size_t len = netplan_build_dns_response(buf_bytes(&plan), source, query, false, response);
+    assert_memory_equal(response + len - 6, "\x15\x38\2db", 6);
+    source = 0;
 }
 
 static void a_project_resolves_its_own_names_first_even_before_they_are_deployed(void **state)
@@ -332,13 +359,15 @@ static void a_port_that_two_services_claim_belongs_to_the_first(void **state)
     add_entry((struct netplan_entry){.kind = NETPLAN_FILTERED_CALLER, .slot = SLOT}, port, 0);
     add_entry((struct netplan_entry){.kind = NETPLAN_PORT_RANGE, .port = SLOT, .slot = SLOT}, port,
               0);
-    add_entry((struct netplan_entry){.kind = NETPLAN_CALLEE, .address = 2}, port, 1);
+    add_entry((struct netplan_entry){.kind = NETPLAN_CALLEE, .address = 2, .port = IPPROTO_TCP},
+              port, 1);
     add_entry((struct netplan_entry){.kind = NETPLAN_CALLEE, .address = 1}, port, 2);
     buf_init(&rules, NETPLAN_BYTES_MAX);
     assert_int_equal(
         netplan_write_nft_rules(buf_bytes(&plan), &(struct netplan_node_params){0}, &rules),
         ERR_OK);
-    const char *wanted = "{\n20001 : goto callees_2,\n20002 : goto callees_1,\n}";
+    const char *wanted = "{\ntcp . 20001 : goto callees_2,\nudp . 20001 : goto callees_1,\n"
+                         "tcp . 20002 : goto callees_1,\nudp . 20002 : goto callees_1,\n}";
     assert_non_null(memmem(rules.data, rules.len, wanted, strlen(wanted)));
     buf_done(&rules);
 }
@@ -351,6 +380,7 @@ int main(void)
         TEST(a_service_has_an_ipv4_address_only),
         TEST(a_name_wins_over_an_alias_and_the_first_alias_over_the_second),
         TEST(a_project_resolves_its_own_names_first_even_before_they_are_deployed),
+        TEST(an_isolated_container_resolves_only_its_own_consul_names),
         TEST(a_short_name_resolves_outside_its_project_only_if_it_is_unique),
         TEST(a_project_does_not_shadow_a_public_name_for_other_containers),
         TEST(a_proxy_header_names_the_client_and_the_published_port),
