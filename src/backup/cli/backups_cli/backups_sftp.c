@@ -14,7 +14,7 @@
 #include <sys/statvfs.h>
 #include <unistd.h>
 
-/* The server creates this file when it stops for lack of space. */
+/* A server that stops for lack of space extends this sparse file by the bytes it has written. */
 #define FULL_MARK "full"
 
 /* clang-format off */
@@ -51,6 +51,7 @@ struct sftp_file {
 
 struct sftp_server {
     uint64_t reserve_bytes;
+    uint64_t written_bytes;
     bool is_full;
     struct sftp_file files[FILES_MAX];
     struct reader request;
@@ -59,12 +60,14 @@ struct sftp_server {
     uint8_t packet[PACKET_MAX];
 };
 
-static bool has_space(const char *path, uint64_t reserve_bytes)
+/* Returns how much more the copies may store. The result is negative if space is lacking. */
+static int64_t spare_bytes(const char *path, uint64_t reserve_bytes)
 {
     struct statvfs disk;
-    return statvfs(path, &disk) == 0 &&
-           disk.f_bavail * disk.f_frsize >
-               budget_min_free_for_backups(disk.f_blocks * disk.f_frsize, reserve_bytes);
+    return statvfs(path, &disk) != 0 ? 0
+                                     : (int64_t)(disk.f_bavail * disk.f_frsize) -
+                                           (int64_t)budget_min_free_for_backups(
+                                               disk.f_blocks * disk.f_frsize, reserve_bytes);
 }
 
 /* ---- fields ---------------------------------------------------------------------------------- */
@@ -165,10 +168,12 @@ static int write_file(struct sftp_server *s, const struct sftp_file *file)
 {
     const off_t offset = (off_t)__builtin_bswap64(read_u64(&s->request));
     const struct bytes data = take_string(s);
-    if (strncmp(file->path, "data/", strlen("data/")) == 0 && !has_space(".", s->reserve_bytes)) {
+    if (strncmp(file->path, "data/", strlen("data/")) == 0 &&
+        spare_bytes(".", s->reserve_bytes) <= 0) {
         s->is_full = true;
         return ENOSPC;
     }
+    s->written_bytes += data.len;
     const ssize_t written = pwrite(file->fd, data.data, data.len, offset);
     return written < 0 ? errno : (size_t)written < data.len ? ENOSPC : 0;
 }
@@ -310,16 +315,36 @@ static int serve_sftp(uint64_t reserve_bytes)
         }
     }
     const bool is_full = s->is_full;
-    buf_done(&response);
-    mem_free(s);
+    struct stat mark;
     if (is_full) {
         (void)mknod(FULL_MARK, S_IFREG | 0600, 0);
+        (void)!(stat(FULL_MARK, &mark) == 0 &&
+                truncate(FULL_MARK, mark.st_size + (off_t)s->written_bytes) == 0);
     }
+    buf_done(&response);
+    mem_free(s);
     return is_full ? BACKUP_COPIES_FULL_EXIT : CLIENT_OK;
 }
 
 /* ---- the actions ----------------------------------------------------------------------------- */
 
+static uint64_t repository_bytes(const char *path)
+{
+    struct file_tree_walk walk = {0};
+    uint64_t bytes = 0;
+    (void)file_tree_enter(&walk, AT_FDCWD, path);
+    for (struct file_tree_entry entry; file_tree_next(&walk, &entry);) {
+        if (S_ISDIR(entry.status.st_mode)) {
+            (void)file_tree_enter(&walk, entry.parent, entry.name);
+        } else {
+            bytes += (uint64_t)entry.status.st_size;
+        }
+    }
+    return bytes;
+}
+
+/* With `prepares`, also creates the directory, measures it, and consumes FULL_MARK. The field
+ * "lacking_bytes" assumes that a backup which has run out of space needs as much again. */
 static int describe_repository(const char *path, uint64_t reserve_bytes, bool prepares)
 {
     char file[FILE_PATH_MAX];
@@ -332,7 +357,9 @@ static int describe_repository(const char *path, uint64_t reserve_bytes, bool pr
     (void)snprintf(file, sizeof(file), "%s/" FULL_MARK, path);
     /* The directory may be a mount point. */
     const char *disk = access(BACKUP_COPIES_DIR, F_OK) == 0 ? BACKUP_COPIES_DIR : ".";
-    const bool is_full = (prepares && unlink(file) == 0) || !has_space(disk, reserve_bytes);
+    const int64_t spare = spare_bytes(disk, reserve_bytes);
+    struct stat mark = {0};
+    const bool is_full = (prepares && stat(file, &mark) == 0 && unlink(file) == 0) || spare <= 0;
     if (prepares && !exists) {
         /* An interrupted `restic init` leaves a key that would prevent the next one. */
         (void)mkdir(BACKUP_COPIES_DIR, 0700);
@@ -340,8 +367,10 @@ static int describe_repository(const char *path, uint64_t reserve_bytes, bool pr
             return CLIENT_FAILED;
         }
     }
-    (void)printf("{\"exists\": %s, \"is_full\": %s}", exists ? "true" : "false",
-                 is_full ? "true" : "false");
+    (void)printf("{\"exists\": %s, \"is_full\": %s, \"lacking_bytes\": %lld, \"bytes\": %llu}",
+                 exists ? "true" : "false", is_full ? "true" : "false",
+                 (long long)mark.st_size + (spare < 0 ? -spare : 0),
+                 (unsigned long long)(prepares ? repository_bytes(path) : 0));
     return CLIENT_OK;
 }
 

@@ -6,7 +6,8 @@
  *   2. A volume that cannot be read stays with the repository that has its last backup, which keeps
  *      that data in each new backup.
  *   3. The copies are removed only after a complete off-site backup, and never while they have the
- *      only backup of a volume that has passed verification. */
+ *      only backup of a volume that has passed verification.
+ *   4. Backups expire early only if no other node has space, and if that can make enough space. */
 #include "offsite/offsite.h"
 
 #include "crc/crc32c.h"
@@ -213,11 +214,10 @@ int offsite_select_backup(struct offsite_command_context *o, const char *own_clu
         (o->options->cluster != NULL && !offsite_is_cluster_location(o))) {
         return offsite_choose_backup(o, own_cluster, ret_id);
     }
-    if (o->options->backup != NULL || o->options->cluster != NULL) {
-        if (o->options->cluster != NULL || strlen(o->options->backup) < OFFSITE_ID_LEN) {
-            return cli_usage(o->work->call, "choose a backup on the nodes with --backup and an ID "
-                                            "from flotilla backups list");
-        }
+    if (o->options->cluster != NULL ||
+        (o->options->backup != NULL && strlen(o->options->backup) < OFFSITE_ID_LEN)) {
+        return cli_usage(o->work->call, "choose a backup on the nodes with --backup and an ID from "
+                                        "flotilla backups list");
     }
     CLIENT_TRY(offsite_api_get_json(o, OFFSITE_STATUS, &status));
     o->cluster_id = client_text(status, "cluster_id");
@@ -227,9 +227,9 @@ int offsite_select_backup(struct offsite_command_context *o, const char *own_clu
         (void)client_fail(o->client, CLIENT_FAILED, "no reachable node has %s",
                           o->options->backup != NULL ? "the backup that --backup names"
                           : count == 0               ? "a backup"
-                          : count == 1 ? offsite_sprintf(o, "a backup of volume %s", volumes[0])
-                                       : "one backup with all of these volumes; volumes of "
-                                         "different nodes need separate commands");
+                          : count == 1
+                              ? offsite_sprintf(o, "a backup of volume %s", volumes[0])
+                              : "one backup with all of these volumes: restore them one by one");
         return client_next(CLIENT_FAILED, "flotilla backups list shows the backups");
     }
     o->repository = search.repository;
@@ -269,9 +269,10 @@ static uint64_t choose_host(const json_t *hosts, const json_t *nodes, const json
         if (first != 0 && (id == first || id == home)) {
             continue;
         }
-        const int rank =
-            (id != home ? 8 : 0) + (is_true(host, "exists") || !is_true(host, "is_full") ? 4 : 0) +
-            (!bytes_eq(zone_of(nodes, id), zone_of(nodes, home)) ? 2 : 0) + (id > home ? 1 : 0);
+        const int space_rank = !is_true(host, "is_full") ? 8 : id == last ? 4 : 0;
+        const int rank = (id != home ? 16 : 0) + space_rank +
+                         (!bytes_eq(zone_of(nodes, id), zone_of(nodes, home)) ? 2 : 0) +
+                         (id > home ? 1 : 0);
         best = rank > best_rank ? id : best;
         best_rank = rank > best_rank ? rank : best_rank;
     }
@@ -299,6 +300,7 @@ static int assign_volumes(struct offsite_command_context *o, json_t *hosts)
     for (size_t i = 0; i < json_array_size(hosts); i++) {
         json_t *host = json_array_get(hosts, i);
         json_t *names = offsite_keep_json_until_exit(o, json_object());
+        (void)json_object_del(host, "volumes");
         for (size_t k = 0; k < COUNT_OF(LISTS); k++) {
             JSON_IN_FOREACH (volume, json_object_get(volumes, LISTS[k])) {
                 if (is_host_of(hosts, json_object_get(nodes, "nodes"), volume,
@@ -326,27 +328,31 @@ static size_t count_complete(const json_t *backups)
     return count;
 }
 
-/* Deletes the older half of the backups. Fails if the retention must keep all of them. */
-static int expire_older_half(struct offsite_command_context *o, void *context)
+/* A backup that has run out of space leaves its lock, and data that no backup needs. */
+static int delete_unused_data(struct offsite_command_context *o, void *unused)
 {
-    json_t *before = NULL;
-    json_t *after = NULL;
-    json_t *index = NULL;
-    json_t *status = NULL;
-    (void)context;
+    (void)unused;
     (void)json_object_set(o->repository, "is_short_of_space", json_true());
-    CLIENT_TRY(offsite_api_get_json(o, OFFSITE_STATUS, &status));
-    o->cluster_id = client_text(status, "cluster_id");
-    CLIENT_TRY(offsite_list_snapshots_by_tag(o, OFFSITE_TAG, &before));
-    offsite_print("%s is short of disk space, so its older backups expire early.",
-                  offsite_where(o));
-    /* The interrupted backup has left its lock, and data that no backup needs. */
     const struct offsite_child_process_spec unlock =
         offsite_restic_child_spec(o, OFFSITE_ARGS("unlock", "--quiet"));
     const struct offsite_child_process_spec prune =
         offsite_restic_child_spec(o, OFFSITE_ARGS("prune", "--quiet"));
     CLIENT_TRY(offsite_run_child(o, &unlock));
-    CLIENT_TRY(offsite_run_child(o, &prune));
+    return offsite_run_child(o, &prune);
+}
+
+/* Deletes the older half of the backups. Fails if the retention must keep all of them. */
+static int expire_older_half(struct offsite_command_context *o, void *unused)
+{
+    json_t *before = NULL;
+    json_t *after = NULL;
+    json_t *index = NULL;
+    json_t *status = NULL;
+    (void)unused;
+    (void)json_object_set(o->repository, "is_short_of_space", json_true());
+    CLIENT_TRY(offsite_api_get_json(o, OFFSITE_STATUS, &status));
+    o->cluster_id = client_text(status, "cluster_id");
+    CLIENT_TRY(offsite_list_snapshots_by_tag(o, OFFSITE_TAG, &before));
     CLIENT_TRY(count_complete(before) > 1 ? CLIENT_OK : CLIENT_FAILED);
     const char *newest = client_text(json_array_get(before, 0), "short_id");
     struct offsite_options *options = offsite_alloc(o, sizeof(*options));
@@ -373,28 +379,57 @@ static int back_up_to_host(struct offsite_command_context *o, void *context)
         return CLIENT_FAILED;
     }
     CLIENT_TRY(is_true(state, "exists") ? CLIENT_OK : offsite_run_child(o, &init));
-    (void)json_object_set(o->repository, "is_short_of_space", json_object_get(host, "was_full"));
+    (void)json_object_set(o->repository, "is_short_of_space",
+                          json_object_get(host, "has_expired_early"));
     o->volume_names = json_object_get(host, "volumes");
     return offsite_backup(o);
 }
 
-static int back_up_within_budget(struct offsite_command_context *o, json_t *host)
+/* If the host turns out to be full, its volumes go to other hosts where that is possible. */
+static int back_up_within_budget(struct offsite_command_context *o, json_t *hosts, json_t *host)
 {
     const char *name = client_text(host, "name");
     offsite_print("Backing up to %s", name);
     while (run_on_host(o, host, back_up_to_host, host) != CLIENT_OK) {
-        if (!is_true(request_of_host(o, host, "prepare"), "is_full")) {
-            return CLIENT_FAILED;
+        const json_t *full = request_of_host(o, host, "prepare");
+        const size_t volume_count = json_object_size(json_object_get(host, "volumes"));
+        CLIENT_TRY(is_true(full, "is_full") ? run_on_host(o, host, delete_unused_data, NULL)
+                                            : CLIENT_FAILED);
+        (void)json_object_set(host, "is_full", json_true());
+        CLIENT_TRY(assign_volumes(o, hosts));
+        if (json_object_size(json_object_get(host, "volumes")) < volume_count) {
+            offsite_print("%s is short of disk space, so another node takes its place.", name);
+            return CLIENT_OK;
         }
-        if (run_on_host(o, host, expire_older_half, NULL) != CLIENT_OK) {
-            return client_fail(o->client, CLIENT_FAILED,
+        const uint64_t stored_bytes = client_number(request_of_host(o, host, "prepare"), "bytes");
+        if (stored_bytes <= client_number(full, "lacking_bytes") ||
+            run_on_host(o, host, expire_older_half, NULL) != CLIENT_OK) {
+            return client_fail(o->client, volume_count > 0 ? CLIENT_FAILED : CLIENT_OK,
                                "%s has no disk space for another backup: free some space there, or "
                                "schedule off-site backups",
                                name);
         }
-        (void)json_object_set(host, "was_full", json_true());
+        offsite_print("%s is short of disk space, so its older backups have expired early.", name);
+        (void)json_object_set(host, "has_expired_early", json_true());
     }
+    (void)json_object_del(o->repository, "logs"); /* one copy of the logs is enough */
     return CLIENT_OK;
+}
+
+/* Returns a host that has not been tried with its present volumes, or NULL. A full host comes last,
+ * so that its volumes are stored elsewhere before any of its backups expire. */
+static json_t *next_host(const json_t *hosts)
+{
+    json_t *next = NULL;
+    for (size_t i = 0; i < json_array_size(hosts); i++) {
+        json_t *host = json_array_get(hosts, i);
+        const json_t *volumes = json_object_get(host, "volumes");
+        if (volumes != NULL && !json_equal(volumes, json_object_get(host, "tried_volumes")) &&
+            (next == NULL || is_true(next, "is_full"))) {
+            next = host;
+        }
+    }
+    return next;
 }
 
 /* The scheduler keeps only the last lines of the output, so the last one names the volumes. */
@@ -425,15 +460,10 @@ static int back_up_to_nodes(struct offsite_command_context *o)
     const uint64_t started_ms = loop_wall_clock();
     CLIENT_TRY(list_hosts(o, &hosts, &has_all));
     CLIENT_TRY(json_array_size(hosts) > 0 ? assign_volumes(o, hosts) : CLIENT_FAILED);
-    for (size_t i = 0; i < json_array_size(hosts); i++) {
-        json_t *host = json_array_get(hosts, i);
-        if (json_object_get(host, "volumes") == NULL) {
-            continue;
-        }
-        if (back_up_within_budget(o, host) != CLIENT_OK) {
+    for (json_t *host = NULL; (host = next_host(hosts)) != NULL;) {
+        (void)json_object_set(host, "tried_volumes", json_object_get(host, "volumes"));
+        if (back_up_within_budget(o, hosts, host) != CLIENT_OK) {
             failed = offsite_sprintf(o, "%s, %s", failed, client_text(host, "name"));
-        } else {
-            (void)json_object_del(o->repository, "logs"); /* one copy of the logs is enough */
         }
     }
     if (json_array_size(hosts) == 1) {
