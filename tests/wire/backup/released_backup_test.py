@@ -1,12 +1,15 @@
 #!/usr/bin/env python3
-"""An off-site backup of the released version restores with this one. Usage: released_backup_test.py PROGRAM. Needs root."""
+"""An off-site backup of the released version restores with this one, and below feature level 5 also the reverse.
+
+Usage: released_backup_test.py PROGRAM. Needs root.
+"""
 
 import pathlib
 import sys
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / "lib"))
 import released  # noqa: E402
-from machines import Machines, run_cases  # noqa: E402
+from machines import PROGRAM, Machines, run_cases  # noqa: E402
 from offsite_rig import KEY, Site, deploy, expect, missing_requirement  # noqa: E402
 from rig import check, skip_all, wait_until  # noqa: E402
 
@@ -36,7 +39,10 @@ def files_and_a_dump_are_verified_and_restored_and_the_successor_prunes_them() -
         files = run_in(old, "web", f"{WRITE_FILES} && {LIST_FILES}")
         key = old.create_repository()
         old_cluster = old.api("/v1/flotilla/offsite")["cluster_id"]
-        old.flotilla(f"offsite backup {KEY}")
+        old.sh(f"{PROGRAM} offsite backup {KEY}")
+        old.flotilla(f"offsite restore-volume {KEY} files")
+        check(run_in(old, "web", LIST_FILES) == files, "the released version has restored other files")
+        old.flotilla(f"offsite backup {KEY} --keep 1")
         old.end_processes()
 
         (new.lib / "home/backup.key").write_text(key)

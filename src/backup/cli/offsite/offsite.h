@@ -15,7 +15,8 @@
  * "consistent", and for a dump "service" and "restore". That of an anonymous volume has "owner",
  * "path" and "host_number". The services in "need_data" must not start without such a volume.
  *
- * Version 2 adds to the PART of a volume, which version 1 lacks:
+ * The PART of a volume may have these further fields. Older programs ignore them, but cannot read
+ * padding, so only an index with "version" 2 has padded parts.
  *
  *   files        of a dump: the PART with the volume's other files, and "before_load" if the
  *                service file says which those are
@@ -94,6 +95,7 @@ struct offsite_options {
     bool logs;
     bool state_only;
     bool dump;
+    bool lost;
     bool old_machine_is_off;
 };
 
@@ -110,6 +112,7 @@ struct offsite_command_context {
     const json_t
         *volume_names;      /* an object of the volumes that offsite_backup stores; NULL for all */
     const char *cluster_id; /* of the cluster that is being backed up */
+    bool pads_archives;     /* false while nodes of an older version must be able to restore */
     /* an array of everything that offsite_keep_json_until_exit was given */
     json_t *owned;
     const char *secret_file; /* passed to child commands; may be NULL */
@@ -255,6 +258,7 @@ struct offsite_filter {
  * functions, `filter` may be NULL. */
 int offsite_store_stream(struct offsite_command_context *o, const char *label, int from,
                          struct offsite_filter *filter, json_t *part);
+/* Reads from the part's field "repository", if the caller has added that field. */
 int offsite_fetch_stream(struct offsite_command_context *o, const char *label, const json_t *part,
                          struct offsite_filter *filter, int to);
 /* Reads every part in `parts`, and returns the number of those that fail. */
@@ -263,8 +267,7 @@ size_t offsite_verify_parts(struct offsite_command_context *o, const char *kind,
 int offsite_pipe_part_to_command(struct offsite_command_context *o, const char *label,
                                  const json_t *part, struct offsite_child_process_spec consumer);
 /* Returns the ID of the backup that --backup names, or else of the newest backup of the cluster
- * that
- * --cluster names, or else of `own_cluster`. If that is NULL too, the repository must have the
+ * named by --cluster, or else of `own_cluster`. If that is NULL too, the repository must have the
  * backups of only one cluster. */
 int offsite_choose_backup(struct offsite_command_context *o, const char *own_cluster,
                           const char **ret_id);

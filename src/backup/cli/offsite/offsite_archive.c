@@ -176,7 +176,7 @@ static enum err store_member(struct archive_relay *r)
     const struct tar_header *member = &r->tar.member;
     const char *path = relative_path(member->name);
     if (member->type == VOLUME_REMARK_BOUNDARY) {
-        return write_padding(r);
+        return r->o->pads_archives ? write_padding(r) : ERR_OK;
     }
     if (member->type == VOLUME_REMARK_SQLITE) {
         (void)json_array_append_new(json_object_get(r->part, "sqlite"), json_string(path));
@@ -256,7 +256,7 @@ int offsite_store_files(struct offsite_command_context *o, const char *label, co
                       label, client_text(volume, "node"));
         CLIENT_TRY(open_volume_tunnel(o, node, "backup", directory, &tunnel));
     }
-    (void)json_object_set_new(part, "padded", json_true());
+    (void)json_object_set_new(part, "padded", json_boolean(o->pads_archives));
     /* If the archive has ended early, the tunnel has the node's error. */
     if (offsite_store_stream(o, label, tunnel_client_fd(tunnel), &r.filter, part) != CLIENT_OK &&
         !r.has_input_ended) {

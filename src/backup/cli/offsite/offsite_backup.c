@@ -553,13 +553,15 @@ static int take_backup(struct backup_run *run)
     if (offsite_run_child(o, &unlock) != CLIENT_OK) {
         return client_fail(o->client, CLIENT_FAILED, "restic cannot open the repository");
     }
+    CLIENT_TRY(offsite_api_get_json(o, CLI_VOLUMES, &known));
+    o->pads_archives = json_object_get(known, CLI_KEPT_VOLUMES) != NULL; /* feature level 5 */
     run->index = offsite_keep_json_until_exit(
-        o, json_pack("{s:i,s:s,s:O,s:{},s:{},s:{},s:{},s:O*}", "version", OFFSITE_INDEX_VERSION,
-                     "time", offsite_format_current_time(o), "members", members, "volumes", "logs",
+        o, json_pack("{s:i,s:s,s:O,s:{},s:{},s:{},s:{},s:O*}", "version",
+                     o->pads_archives ? OFFSITE_INDEX_VERSION : 1, "time",
+                     offsite_format_current_time(o), "members", members, "volumes", "logs",
                      "need_data", "skipped", "nodes", json_object_get(nodes, "nodes")));
     /* The state is saved first. A message that is acknowledged meanwhile is then delivered again
      * after a restore, instead of missing from both the stream and the database. */
-    CLIENT_TRY(offsite_api_get_json(o, CLI_VOLUMES, &known));
     CLIENT_TRY(stage_cluster_state_snapshot(run));
     CLIENT_TRY(back_up_volumes(run, json_object_get(known, "volumes")));
     CLIENT_TRY(back_up_volumes(run, json_object_get(known, CLI_ANONYMOUS_VOLUMES)));
