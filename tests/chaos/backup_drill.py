@@ -141,12 +141,21 @@ def one_command_recovers_from_a_dropped_table_or_a_lost_machine() -> None:
             site.flotilla("backups", "restore", service, "--yes")
         counts = count_entries(site, acknowledged)
 
-        lost = next(volume["node_id"] for volume in volumes(site) if "pg" in volume["name"])
-        names = [volume["name"] for volume in volumes(site) if volume["node_id"] == lost]
-        site.machine_of(lost).power_off()
+        # The volumes are on different nodes, and their backups in different repositories.
+        shell(site, "postgres 'DROP TABLE entries'; maria 'DROP TABLE entries'; redis flushall; rm -r uploads/*")
+        site.flotilla("backups", "restore", "shop", "--yes")
+        check(count_entries(site, acknowledged) == counts, "the restore of the project has other entries")
+
+        lost = volumes(site)[0]
+        for volume in volumes(site):
+            if volume["node"] != lost["node"]:
+                site.flotilla("volume", "move", volume["name"], lost["node"], "--yes")
+        wait_until("the cluster has copied all volumes to another machine", lambda: all(
+            volume["backup"]["state"] == "separate" for volume in volumes(site)) and not site.json("offsite", "status")["node_id"], 900, 1)
+        site.machine_of(lost["node_id"]).power_off()
         wait_until("the volumes are unreachable", lambda: any(volume["state"] == "node_unreachable" for volume in volumes(site)), 120, 0.5)
-        site.flotilla("backups", "restore", *names, "--yes", "--old-machine-is-off")
-        check(count_entries(site, acknowledged) == counts, "the second restore has other entries")
+        site.flotilla("backups", "restore", "--lost", "--yes", "--old-machine-is-off")
+        check(count_entries(site, acknowledged) == counts, "the lost machine's volumes have other entries")
 
 
 def protections(site: Production) -> Mapping[str, Any]:

@@ -126,7 +126,7 @@ static int check_volumes(struct up *up, struct up_removal *removal, bool may_mov
     return up_fail(up, NULL,
                    "%s has the only copy of these volumes: %s\n%s, or add --abandon-data.",
                    name_of(removal), lost,
-                   !is_alive ? "Start that node, restore them with flotilla backups restore"
+                   !is_alive ? "Start that node, restore them with flotilla backups restore --lost"
                    : named[0] != '\0' ? "Move them with flotilla volume move VOLUME NODE"
                                       : "Copy them into named volumes (docs/guides/volumes.md)");
 }
@@ -150,7 +150,7 @@ static int check_stored_backups(struct up *up, const struct up_removal *removal)
     if (lost[0] != '\0' && !up->options.abandon_data) {
         return up_fail(up, NULL,
                        "%s has the only backup of these volumes, which are unavailable: %s\n"
-                       "Restore them with flotilla backups restore, or add --abandon-data.",
+                       "Restore them with flotilla backups restore --lost, or add --abandon-data.",
                        name_of(removal), lost);
     }
     if (lost[0] != '\0') {

@@ -17,9 +17,7 @@
 VERB(run_list, backups_list)
 VERB(run_now, offsite_back_up_to_location)
 VERB(run_schedule, offsite_set_schedule)
-
 VERB(run_verify, backup_verify_volumes)
-
 VERB(run_restore, volume_restore_verb)
 
 static int run_get(const struct cli_work *work)
@@ -61,6 +59,7 @@ static const struct flag FLAGS_VERIFY[] = {FLAG_PROJECT, FLAG_BACKUP, FLAG_WAIT,
 
 static const struct flag FLAGS_RESTORE[] = {
     {"node", FLAG_TEXT, "NODE", "Restore on this node (default: the volume's node, or another one if that is lost)", AT(node)},
+    {"lost", FLAG_SWITCH, NULL, "Restore all volumes whose node is unreachable or was removed", AT(lost)},
     {"old-machine-is-off", FLAG_SWITCH, NULL, "Confirm that the machine of the volume's lost node is turned off", AT(old_machine_is_off)},
     {"to", FLAG_TEXT, "SERVICE", "Replace the data of this other service, and leave the original alone", AT(to)},
     {"as", FLAG_TEXT, "NAME", "Create a volume, stream or secret with this name, and leave the original alone", AT(as)},
@@ -104,6 +103,7 @@ static const struct cli_command COMMANDS[] = {
      "when they are ready again. If their node is lost, it removes that node and chooses another one.\n"
      "After an interruption, run it again. Asks for confirmation on a terminal.\n",
      "  flotilla backups restore db\n"
+     "  flotilla backups restore --lost\n"
      "  flotilla backups restore shop/db --to shop-staging/db\n"
      "  flotilla backups restore --stream ORDERS --as ORDERS_OLD\n",
      FLAGS_OF(FLAGS_RESTORE), VERB_ACTION(run_restore, 0, FLAGS_ANY_COUNT)},

@@ -36,7 +36,7 @@ static int print_status(const struct cli_work *work, json_t *status, json_t *vol
     }
     if (json_is_true(json_object_get(status, "scheduled"))) {
         CLIENT_TRY(offsite_print_status(work, status));
-    } else {
+    } else if (json_object_size(status) > 0) {
         offsite_print("No backups are scheduled. Turn them on with flotilla backups schedule.");
     }
     if (json_array_size(volumes) == 0) {
@@ -56,9 +56,10 @@ static int print_status(const struct cli_work *work, json_t *status, json_t *vol
 
 int backups_show_status(const struct cli_work *work)
 {
-    json_t *status = NULL;
+    /* A project's token may read its volumes, but not the schedule. */
+    json_t *status = cli_fleet_try_get(&work->client, OFFSITE_STATUS);
     json_t *response = NULL;
-    CLIENT_TRY(client_json(&work->client, BYTES_LITERAL(OFFSITE_STATUS), &status));
+    status = status != NULL ? status : json_object();
     int code = client_json(&work->client, BYTES_LITERAL(CLI_VOLUMES), &response);
     if (code == CLIENT_OK) {
         json_t *volumes = json_object_get(response, "volumes");

@@ -268,9 +268,12 @@ int offsite_store_stream(struct offsite_command_context *o, const char *label, i
 int offsite_fetch_stream(struct offsite_command_context *o, const char *label, const json_t *part,
                          struct offsite_filter *filter, int to)
 {
+    struct offsite_command_context source = *o;
+    json_t *repository = json_object_get(part, "repository");
+    source.repository = repository != NULL ? repository : o->repository;
     struct offsite_child_process_spec restic = offsite_restic_child_spec(
-        o, OFFSITE_ARGS("dump", "--quiet", "--no-lock", "--", client_text(part, "snapshot"),
-                        OFFSITE_PART_PATH));
+        &source, OFFSITE_ARGS("dump", "--quiet", "--no-lock", "--", client_text(part, "snapshot"),
+                              OFFSITE_PART_PATH));
     uint64_t bytes = 0;
     int ends[2];
     CLIENT_TRY(make_pipe(o, ends));

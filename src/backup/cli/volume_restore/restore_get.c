@@ -99,8 +99,7 @@ static int get_path(struct offsite_command_context *o, const char *label, const 
 static const char *choose_volume(const struct restore_plan *plan, json_t *names)
 {
     OFFSITE_FOREACH_KEY (at, names) {
-        const json_t *part =
-            json_object_get(json_object_get(plan->index, "volumes"), json_object_iter_key(at));
+        const json_t *part = json_object_get(plan->parts, json_object_iter_key(at));
         if (json_object_size(names) == 1 || (plan->o->options->dump && offsite_is_dump(part))) {
             return json_object_iter_key(at);
         }
@@ -123,7 +122,7 @@ int volume_restore_get(struct offsite_command_context *o)
     }
     CLIENT_TRY(restore_plan_init(o, &plan));
     CLIENT_TRY(restore_resolve_argument(&plan, o->args[0], names));
-    CLIENT_TRY(restore_read_index(&plan, names));
+    CLIENT_TRY(restore_choose_parts(&plan, names));
     const char *name = choose_volume(&plan, names);
     if (name == NULL) {
         return cli_usage(o->work->call, "%s has several volumes: name one, such as %s", o->args[0],

@@ -15,6 +15,7 @@ int restore_plan_init(struct offsite_command_context *o, struct restore_plan *pl
 {
     *plan = (struct restore_plan){.o = o,
                                   .project = o->options->project,
+                                  .parts = new_object(o),
                                   .targets = new_object(o),
                                   .lost = new_object(o),
                                   .services = new_object(o)};
@@ -99,41 +100,94 @@ int volume_restore_resolve_arguments(struct offsite_command_context *o, json_t *
     return CLIENT_OK;
 }
 
-int restore_read_index(struct restore_plan *plan, json_t *names)
+int restore_resolve_lost_volumes(const struct restore_plan *plan, json_t *names)
 {
-    json_t *status = NULL;
-    const char *id = NULL;
-    const char **wanted = offsite_alloc(plan->o, (json_object_size(names) + 1) * sizeof(*wanted));
-    size_t count = 0;
-    restore_use_backups_of_groups(plan, names); /* this never makes `names` longer */
-    OFFSITE_FOREACH_KEY (at, names) { /* a service may have volumes that are not backed up */
-        const json_t *backup =
-            json_object_get(cli_volume_find(plan->volumes, json_object_iter_key(at)), "backup");
-        if (json_is_true(json_object_iter_value(at)) || json_object_size(names) == 1 ||
-            (json_object_get(backup, "where") != NULL &&
-             !cli_fleet_field_is(backup, "state", "skipped"))) {
-            wanted[count++] = json_object_iter_key(at);
+    JSON_IN_FOREACH (volume, json_object_get(plan->volumes, "volumes")) {
+        /* A replica group replaces a lost member without a backup. */
+        if (restore_is_lost(volume) && !cli_fleet_field_is_truthy(volume, "replica_group") &&
+            (plan->project == NULL || cli_fleet_field_is(volume, "project", plan->project))) {
+            (void)json_object_set(names, client_text(volume, "name"), json_false());
         }
     }
-    CLIENT_TRY(offsite_api_get_json(plan->o, OFFSITE_STATUS, &status));
-    CLIENT_TRY(
-        offsite_select_backup(plan->o, client_text(status, "cluster_id"), wanted, count, &id));
-    return offsite_read_backup_index(plan->o, id, &plan->index);
+    return json_object_size(names) > 0
+               ? CLIENT_OK
+               : client_fail(
+                     plan->o->client, CLIENT_FAILED,
+                     "no volume is on an unreachable or removed node: see flotilla volume ls");
 }
 
-static json_t *part_of(const struct restore_plan *plan, const char *name)
+/* ---- backups --------------------------------------------------------------------------------- */
+
+/* Returns 0 for a volume that does not exist. */
+static uint64_t node_of(const struct restore_plan *plan, const char *name)
 {
-    return json_object_get(json_object_get(plan->index, "volumes"), name);
+    return client_number(cli_volume_find(plan->volumes, name), "node_id");
+}
+
+/* A service may have volumes that are not backed up. Those must not rule out every backup. */
+static bool must_be_in_backup(const struct restore_plan *plan, json_t *names, const char *name)
+{
+    const json_t *backup = json_object_get(cli_volume_find(plan->volumes, name), "backup");
+    return json_is_true(json_object_get(names, name)) || json_object_size(names) == 1 ||
+           (json_object_get(backup, "where") != NULL &&
+            !cli_fleet_field_is(backup, "state", "skipped"));
+}
+
+/* Chooses the backup for the volumes of one node, and adds their parts to the plan. */
+static int choose_parts_of_node(struct restore_plan *plan, json_t *names, uint64_t node,
+                                const char *cluster)
+{
+    struct offsite_command_context source = *plan->o;
+    const char **wanted = offsite_alloc(plan->o, (json_object_size(names) + 1) * sizeof(*wanted));
+    size_t count = 0;
+    const char *id = NULL;
+    json_t *index = NULL;
+    OFFSITE_FOREACH_KEY (at, names) {
+        const char *name = json_object_iter_key(at);
+        if (node_of(plan, name) == node && must_be_in_backup(plan, names, name)) {
+            wanted[count++] = name;
+        }
+    }
+    CLIENT_TRY(offsite_select_backup(&source, cluster, wanted, count, &id));
+    CLIENT_TRY(offsite_read_backup_index(&source, id, &index));
+    json_t *parts = json_object_get(index, "volumes");
+    OFFSITE_FOREACH_KEY (at, parts) {
+        json_t *part = json_object_iter_value(at);
+        if (node_of(plan, json_object_iter_key(at)) == node) {
+            (void)json_object_set(part, "backup", json_object_get(index, "id"));
+            (void)json_object_set(part, "repository", source.repository);
+            (void)json_object_set(json_object_get(part, "files"), "repository", source.repository);
+            (void)json_object_set(plan->parts, json_object_iter_key(at), part);
+        }
+    }
+    return CLIENT_OK;
+}
+
+int restore_choose_parts(struct restore_plan *plan, json_t *names)
+{
+    json_t *status = NULL;
+    json_t *visited = new_object(plan->o);
+    restore_use_backups_of_groups(plan, names);
+    CLIENT_TRY(offsite_api_get_json(plan->o, OFFSITE_STATUS, &status));
+    OFFSITE_FOREACH_KEY (at, names) {
+        const uint64_t node = node_of(plan, json_object_iter_key(at));
+        const char *key = offsite_sprintf(plan->o, "%llu", (unsigned long long)node);
+        if (json_object_get(visited, key) == NULL) {
+            (void)json_object_set(visited, key, json_true());
+            CLIENT_TRY(choose_parts_of_node(plan, names, node, client_text(status, "cluster_id")));
+        }
+    }
+    return CLIENT_OK;
 }
 
 json_t *restore_find_part(const struct restore_plan *plan, const char *name)
 {
-    if (part_of(plan, name) == NULL) {
+    if (json_object_get(plan->parts, name) == NULL) {
         (void)client_next(
             client_fail(plan->o->client, CLIENT_FAILED, "the backup has no volume %s", name),
             "flotilla backups list shows the backups, and --backup selects one");
     }
-    return part_of(plan, name);
+    return json_object_get(plan->parts, name);
 }
 
 /* ---- nodes ----------------------------------------------------------------------------------- */
@@ -277,7 +331,7 @@ int restore_select_in_place(struct restore_plan *plan, json_t *names, bool choos
     }
     OFFSITE_FOREACH_KEY (at, names) {
         const char *name = json_object_iter_key(at);
-        json_t *part = part_of(plan, name);
+        json_t *part = json_object_get(plan->parts, name);
         const bool is_gone = restore_is_lost(cli_volume_find(plan->volumes, name));
         parts += part != NULL;
         if (json_is_true(json_object_iter_value(at)) && restore_find_part(plan, name) == NULL) {

@@ -114,17 +114,20 @@ static enum err open_state(struct state_reader *r, const char *path)
 }
 
 /* Downloads the state without the release archives, loads it, and runs `body`. */
-static int read_state(const struct restore_plan *plan, struct state_reader *r,
-                      int (*body)(struct state_reader *r))
+static int read_state(struct state_reader *r, int (*body)(struct state_reader *r))
 {
-    struct offsite_command_context *o = plan->o;
+    struct offsite_command_context *o = r->o;
+    json_t *status = NULL;
+    json_t *index = NULL;
+    const char *id = NULL;
+    CLIENT_TRY(offsite_api_get_json(o, OFFSITE_STATUS, &status));
+    CLIENT_TRY(offsite_select_backup(o, client_text(status, "cluster_id"), NULL, 0, &id));
+    CLIENT_TRY(offsite_read_backup_index(o, id, &index));
     struct offsite_child_process_spec restic = offsite_restic_child_spec(
-        o,
-        OFFSITE_ARGS("restore", "--quiet", "--no-lock", "--exclude", "archives", "--target",
-                     offsite_sprintf(o, "%s/main", o->dir), "--", client_text(plan->index, "id")));
+        o, OFFSITE_ARGS("restore", "--quiet", "--no-lock", "--exclude", "archives", "--target",
+                        offsite_sprintf(o, "%s/main", o->dir), "--", id));
     restic.activity = "downloading the state";
-    offsite_print("Reading the backup from %s",
-                  offsite_format_age(o, client_text(plan->index, "time")));
+    offsite_print("Reading the backup from %s", offsite_format_age(o, client_text(index, "time")));
     const char *path =
         offsite_run_child(o, &restic) == CLIENT_OK ? offsite_find_state_snapshot_file(o) : NULL;
     if (path == NULL) {
@@ -212,8 +215,8 @@ int restore_secret(struct restore_plan *plan)
         !secret_store_path_is_valid(bytes_of_str(r.target))) {
         return cli_usage(o->work->call, SECRET_STORE_PATH_RULE);
     }
-    if (strcmp(r.name, SECRET_STORE_BACKUP_PATH) == 0 ||
-        strcmp(r.target, SECRET_STORE_BACKUP_PATH) == 0) {
+    if (secret_store_is_for_backups(bytes_of_str(r.name)) ||
+        secret_store_is_for_backups(bytes_of_str(r.target))) {
         return cli_usage(o->work->call, SECRET_STORE_BACKUP_RESERVED);
     }
     CLIENT_TRY(offsite_api_get_json(o, CLI_FLEET_SECRETS, &list));
@@ -228,7 +231,7 @@ int restore_secret(struct restore_plan *plan)
                                   "the secret %s exists: choose another path for --as", r.target));
         }
     }
-    return read_state(plan, &r, put_secret);
+    return read_state(&r, put_secret);
 }
 
 /* ---- a stream -------------------------------------------------------------------------------- */
@@ -421,5 +424,5 @@ int restore_stream(struct restore_plan *plan)
         return cli_usage(plan->o->work->call,
                          "stream names must not contain white space or any of . * > / \\");
     }
-    return read_state(plan, &r, copy_stream_with_token);
+    return read_state(&r, copy_stream_with_token);
 }

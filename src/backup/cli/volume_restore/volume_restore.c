@@ -1,4 +1,4 @@
-/* Carries out restores of volumes, and takes them back.
+/* Carries out restores of volumes, and undoes them.
  *
  * A command may be killed at any point, and then be run again. The volumes have either all their
  * old or all their new contents (offsite_volume.c), and the cluster records which services the
@@ -24,14 +24,14 @@ enum {
 
 /* ---- starting the services ------------------------------------------------------------------- */
 
-static bool answers(const json_t *service)
+static bool is_ready(const json_t *service)
 {
     return cli_fleet_service_can_serve(service) || cli_fleet_field_is(service, "kind", "job") ||
            (json_is_true(json_object_get(service, "pinned")) &&
             client_number(service, "count") == 0);
 }
 
-static bool answers_or_is_stuck(const json_t *service, const void *placed_by)
+static bool is_ready_or_stuck(const json_t *service, const void *placed_by)
 {
     bool is_stuck =
         cli_fleet_field_is(service, "state", "stopped") ||
@@ -41,10 +41,10 @@ static bool answers_or_is_stuck(const json_t *service, const void *placed_by)
                                 (client_number(instance, "restarts") >= RESTARTS_REPORTED ||
                                  cli_fleet_field_is(instance, "state", "given_up")));
     }
-    return is_stuck || answers(service);
+    return is_stuck || is_ready(service);
 }
 
-/* Waits until each service answers, and explains those that do not. */
+/* Waits until each service is ready, and explains those that are not. */
 static int await_services(const struct restore_plan *plan)
 {
     struct offsite_command_context *o = plan->o;
@@ -55,9 +55,9 @@ static int await_services(const struct restore_plan *plan)
         const char *target = offsite_sprintf(o, CLI_FLEET_SERVICES "/%s", name);
         json_t *service = NULL;
         (void)offsite_poll_api_until(o, offsite_sprintf(o, "%s to become ready", name), target,
-                                     answers_or_is_stuck, &placed_by);
+                                     is_ready_or_stuck, &placed_by);
         CLIENT_TRY(offsite_api_get_json(o, target, &service));
-        if (!answers(service)) {
+        if (!is_ready(service)) {
             struct offsite_child_process_spec why = offsite_flotilla_child_spec(
                 o, OFFSITE_ARGS("why", offsite_sprintf(o, "/%s", name)), false);
             why.output = STDOUT_FILENO;
@@ -140,9 +140,11 @@ static int check_backup_after_removal(const struct restore_plan *plan, const cha
         !is_of_recreated_volume(plan, name, part)) {
         return CLIENT_OK;
     }
-    CLIENT_TRY(offsite_list_snapshots_by_tag(o, OFFSITE_TAG, &backups));
+    struct offsite_command_context source = *o;
+    source.repository = json_object_get(part, "repository");
+    CLIENT_TRY(offsite_list_snapshots_by_tag(&source, OFFSITE_TAG, &backups));
     JSON_IN_FOREACH (backup, backups) {
-        if (cli_fleet_field_is(backup, "short_id", client_text(plan->index, "id"))) {
+        if (cli_fleet_field_is(backup, "short_id", client_text(part, "backup"))) {
             cluster = offsite_cluster_of(backup);
         }
         if (earlier == NULL && offsite_belongs_to(backup, cluster) &&
@@ -155,7 +157,7 @@ static int check_backup_after_removal(const struct restore_plan *plan, const cha
                        "%s volume %s was removed and created again. For the data of the new "
                        "volume, pass --backup %s, and for that of the removed one, --backup %s",
                        is_released_command ? "warning:" : "nothing was changed, because", name,
-                       client_text(plan->index, "id"),
+                       client_text(part, "backup"),
                        earlier != NULL ? earlier : "with an ID from flotilla backups list");
 }
 
@@ -166,8 +168,9 @@ static int describe_targets(const struct restore_plan *plan, bool is_released_co
         const char *name = json_object_iter_key(at);
         const json_t *part = json_object_get(json_object_iter_value(at), "part");
         if (part != NULL) {
-            offsite_print("The backup of volume %s is from %s.%s", name,
+            offsite_print("The backup of volume %s is from %s%s.%s", name,
                           offsite_format_age(plan->o, client_text(part, "time")),
+                          offsite_consistency_warning(part),
                           plan->o->options->as == NULL ? " Later changes are lost." : "");
             CLIENT_TRY(check_backup_after_removal(plan, name, part, is_released_command));
         }
@@ -291,18 +294,18 @@ static void print_next_steps(const struct restore_plan *plan)
         }
     }
     if (o->options->to != NULL) {
-        offsite_print(
-            "If the backup contains database accounts, %s now has the passwords of the original. "
-            "If its clients are rejected, "
-            "set its own password again inside flotilla exec %s, for example with ALTER USER.",
-            o->options->to, o->options->to);
+        offsite_print("A database in %s may now have the passwords of the original, unless the "
+                      "commands of flotilla add have loaded it from a dump. If it rejects its "
+                      "clients, set its own passwords again.",
+                      o->options->to);
     }
     JSON_IN_FOREACH (volume, json_object_get(plan->volumes, "volumes")) {
         const char *name = client_text(volume, "name");
         if (json_object_get(plan->lost, client_text(volume, "node")) != NULL &&
             json_object_get(plan->targets, name) == NULL) {
-            offsite_print("Volume %s was on %s too: restore it with flotilla backups restore %s",
-                          name, client_text(volume, "node"), name);
+            offsite_print(
+                "Volume %s was on %s too: restore it with flotilla backups restore --lost", name,
+                client_text(volume, "node"));
         }
     }
 }
@@ -335,7 +338,7 @@ int volume_restore_released_command(struct offsite_command_context *o)
     for (size_t i = 0; i < o->arg_count; i++) {
         (void)json_object_set(names, o->args[i], json_true());
     }
-    CLIENT_TRY(restore_read_index(&plan, names));
+    CLIENT_TRY(restore_choose_parts(&plan, names));
     CLIENT_TRY(restore_select_in_place(&plan, names, false));
     return run_plan(&plan, true);
 }
@@ -345,22 +348,25 @@ int volume_restore_verb(struct offsite_command_context *o)
     const struct offsite_options *options = o->options;
     struct restore_plan plan;
     json_t *names = offsite_keep_json_until_exit(o, json_object());
-    if ((o->arg_count > 0) + (options->stream != NULL) + (options->secret != NULL) != 1) {
+    if ((o->arg_count > 0) + options->lost + (options->stream != NULL) +
+            (options->secret != NULL) !=
+        1) {
         return cli_usage(o->work->call,
-                         "name services or volumes, or use one of --stream and --secret");
+                         "name services or volumes, or use one of --lost, --stream and --secret");
     }
     if (options->to != NULL && (o->arg_count != 1 || options->as != NULL)) {
         return cli_usage(o->work->call,
                          "--to needs one service or volume, and cannot be combined with --as");
     }
     CLIENT_TRY(restore_plan_init(o, &plan));
+    if (options->stream != NULL || options->secret != NULL) {
+        return options->stream != NULL ? restore_stream(&plan) : restore_secret(&plan);
+    }
     for (size_t i = 0; i < o->arg_count; i++) {
         CLIENT_TRY(restore_resolve_argument(&plan, o->args[i], names));
     }
-    CLIENT_TRY(restore_read_index(&plan, names));
-    if (o->arg_count == 0) {
-        return options->stream != NULL ? restore_stream(&plan) : restore_secret(&plan);
-    }
+    CLIENT_TRY(options->lost ? restore_resolve_lost_volumes(&plan, names) : CLIENT_OK);
+    CLIENT_TRY(restore_choose_parts(&plan, names));
     CLIENT_TRY(options->to != NULL   ? restore_select_other_service(&plan, names)
                : options->as != NULL ? restore_select_new_volume(&plan, names)
                                      : restore_select_in_place(&plan, names, true));

@@ -9,7 +9,7 @@ struct restore_plan {
     struct offsite_command_context *o;
     const char *project; /* that of --project and --env; may be NULL */
     json_t *volumes;     /* the response of CLI_VOLUMES */
-    json_t *index;       /* of the backup */
+    json_t *parts;       /* of each volume (offsite.h), with the fields "backup" and "repository" */
     json_t *targets;     /* as for offsite_stage_volumes */
     json_t *lost;        /* the ID of each unreachable node, by its name */
     json_t *services;    /* as keys: the services to stop, and to start afterwards */
@@ -23,9 +23,11 @@ const char *restore_qualify_volume(const struct restore_plan *plan, const char *
 /* Adds the volumes that `argument` names as keys to `names`. The argument is a service, a project,
  * or a volume that exists or has kept data; any other word is taken for a volume too. */
 int restore_resolve_argument(const struct restore_plan *plan, const char *argument, json_t *names);
-/* Chooses the backup for these volumes, and reads its index into the plan. */
-int restore_read_index(struct restore_plan *plan, json_t *names);
-/* Returns the volume's part in that backup, or prints an error and returns NULL. */
+/* Adds the volumes whose node is lost, of the selected project or of all. Fails without any. */
+int restore_resolve_lost_volumes(const struct restore_plan *plan, json_t *names);
+/* Fills the plan's `parts`. Each node's volumes get one backup, which may be in any repository. */
+int restore_choose_parts(struct restore_plan *plan, json_t *names);
+/* Returns the volume's part, or prints an error and returns NULL. */
 json_t *restore_find_part(const struct restore_plan *plan, const char *name);
 /* Add the targets for restoring the volumes `names` in place, for --to, and for --as. */
 int restore_select_in_place(struct restore_plan *plan, json_t *names, bool chooses_node);
