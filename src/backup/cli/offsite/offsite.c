@@ -303,5 +303,6 @@ int offsite_verify_backup(struct offsite_command_context *o)
     }
     offsite_print("Backup %s from %s is intact. Nothing was started.", id,
                   offsite_format_age(o, client_text(index, "time")));
+    offsite_print("Only checksums were compared. flotilla backups verify also loads the dumps.");
     return CLIENT_OK;
 }
