@@ -20,8 +20,12 @@ STALL_S = 0.25  # within one sample; a little less than the shortest election ti
 
 
 def read_proc(path: str) -> str:
-    with open(f"/proc/{path}", errors="replace") as file:
-        return file.read()
+    """Reads the first 4 KiB. A file object would cost several times as much as the system calls."""
+    descriptor = os.open(f"/proc/{path}", os.O_RDONLY)
+    try:
+        return os.read(descriptor, 4096).decode(errors="replace")
+    finally:
+        os.close(descriptor)
 
 
 class Sampler:
@@ -38,9 +42,13 @@ class Sampler:
         for pid in pids - self.parents.keys():
             with contextlib.suppress(OSError, IndexError):  # it has just ended
                 self.parents[pid] = int(read_proc(f"{pid}/stat").rpartition(")")[2].split()[1])
+        children: dict[int, list[int]] = {}
+        for pid, parent in self.parents.items():
+            if pid != self.root:
+                children.setdefault(parent, []).append(pid)
         family = [self.root]
         for member in family:
-            family += [pid for pid, parent in self.parents.items() if parent == member and pid not in family]
+            family += children.get(member, [])
         return family
 
     def longest_wait(self) -> tuple[float, str]:
