@@ -34,6 +34,9 @@ class Job:
             self.process = subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=out, stderr=subprocess.STDOUT,
                                             start_new_session=True, preexec_fn=yield_to_others)
 
+    def has_ended(self) -> bool:
+        return self.process.poll() is not None
+
     def stop(self) -> str:
         """Ends the command if it still runs, and returns its output."""
         self.process.terminate()

@@ -64,15 +64,15 @@ PACKAGE = Build("build-package", "release")  # configured by `make package-build
 FUZZ = Build("build-clang", "fuzz", "clang", (LINES_ONLY, "-Doptimization=0"))
 
 GATE = Step(RELEASE, "gate", 240)
-UNIT = Step(DEV, "unit", 200, per_core=3)
+UNIT = Step(DEV, "unit", 240, per_core=3)
 SIM = Step(DEV, "sim", 90)
 EXPLORE = Step(RELEASE, "explore", 40)
 FIXED_SEEDS = dataclasses.replace(SIM, budget_s=45, without="*_random")
 SANITIZED_WIRE = Step(DEV, "wire", 800, per_core=4, leaves_idle_time=True)
 THREAD_CHECKED_WIRE = Step(TSAN, "wire", 2400, per_core=2, leaves_idle_time=True)
 INSTRUCTIONS = Step(RELEASE, "instructions", 60, leaves_idle_time=True)
-CHAOS = Step(RELEASE, "chaos", 200, leaves_idle_time=True)
-FUZZ_SMOKE = Step(FUZZ, "fuzz-smoke", 90)
+CHAOS = Step(RELEASE, "chaos", 220, leaves_idle_time=True)
+FUZZ_SMOKE = Step(FUZZ, "fuzz-smoke", 110)
 
 # Compiling takes most of the time, so this tier fits its budget only with one build, without clang-tidy, and with a selection of
 # wire tests.
@@ -120,11 +120,11 @@ def ci_plan(seed: int) -> Plan:
         EXPLORE,
         INSTRUCTIONS,
         CHAOS,
-        UNIT,
+        dataclasses.replace(UNIT, leaves_idle_time=True),
         SIM,
         Step(RELEASE, "wire", 1100, per_core=4, leaves_idle_time=True, without_tags=(share, thread_share)),
         dataclasses.replace(SANITIZED_WIRE, budget_s=300, tag=share),
-        dataclasses.replace(THREAD_CHECKED_WIRE, budget_s=300, tag=thread_share),
+        dataclasses.replace(THREAD_CHECKED_WIRE, budget_s=500, tag=thread_share),
         FUZZ_SMOKE,
     ])
 

@@ -448,7 +448,8 @@ def run_planned(plan, seed):
             continue
         if any("released" in suites_of(test) for test in rows):
             cases.append(build_released(None if plan is plans.ALL else seed))
-        following = next((later.build for later in plan.steps if later.build not in built), None)
+        finished = {later for later, job in ahead.items() if job and job.has_ended()}
+        following = next((later.build for later in plan.steps if later.build not in built and later.build not in finished), None)
         if step.leaves_idle_time and following and following not in ahead:
             ahead[following] = build_ahead(plan, following)
         cases += run_suite(step, tests, seed)

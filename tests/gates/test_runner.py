@@ -197,9 +197,10 @@ def _introspected(folder: str, what: str) -> list[dict]:
             for name, suites in TESTS.items() if what == "tests"]
 
 
-def _events(*words: str) -> list[str]:
+def _events(*words: str, background_ends: bool = False) -> list[str]:
     """Runs a command line on TESTS without starting a process. Returns what was built and run, in order."""
     events = []
+    job = unittest.mock.Mock(has_ended=lambda: background_ends)
 
     def compile_all(build: plans.Build, targets_for: object, ahead: object) -> run_tests.Case:
         events.append(f"{'finish' if ahead else 'compile'} {build.profile}")
@@ -209,7 +210,7 @@ def _events(*words: str) -> list[str]:
             run_tests, introspected=_introspected, compile_all=compile_all, can_make_threads=lambda program: True,
             build_released=lambda seed: events.append("compile released") or run_tests.Case("build/released", "passed"),
             check_skips=lambda *_: [],
-            build_ahead=lambda plan, build: events.append(f"begin {build.profile}") or "job",
+            build_ahead=lambda plan, build: events.append(f"begin {build.profile}") or job,
             run_suite=lambda step, tests, seed: events.extend(f"{name}@{step.build.profile}" for name in tests) or []):
         cases = run_tests.run_planned(plans.choose(plans.parse_arguments(words)), 1)
     return events + [case.detail for case in cases if case.outcome == "failed"]
@@ -245,8 +246,10 @@ def ci_sanitizes_the_share_of_the_wire_tests_that_the_seed_chooses() -> None:
 
 def ci_compiles_in_the_background() -> None:
     builds = [event for event in _events("--ci", "--seed", "4") if "@" not in event]
-    assert builds == ["compile release", "begin dev", "finish dev", "compile released", "begin tsan", "finish tsan", "begin fuzz",
+    assert builds == ["compile release", "begin dev", "finish dev", "begin tsan", "compile released", "finish tsan", "begin fuzz",
                       "finish fuzz"], builds
+    builds = [event for event in _events("--ci", "--seed", "4", background_ends=True) if "@" not in event]
+    assert builds.index("begin fuzz") < builds.index("finish tsan"), builds
 
 
 def ci_runs_the_tier_that_the_readme_names() -> None:
