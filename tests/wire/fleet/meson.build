@@ -4,6 +4,7 @@ rows = {
   'wire_archive_backup': {'timeout': 400},
   'wire_boundary': {},
   'wire_collector_upgrade': {'tags': ['released'], 'timeout': 600},
+  'wire_release_file_upgrade': {'tags': ['released'], 'timeout': 600},
   'wire_compose': {'timeout': 900},
   'wire_container': {'timeout': 600},
   'wire_deploy': {'tags': ['smoke']},

@@ -8,14 +8,48 @@ enum {
     WHOLE_MAX = SHAPE_BYTES_MAX + 4096
 };
 
+static void show_fields(const struct shape *shape, struct bytes row, uint32_t level,
+                        struct json_out *out);
+
+/* Writes a key and its value, without the fields that require a feature level above `level`. */
+static void show_field(const struct shape_field *field, struct bytes value, uint32_t level,
+                       struct json_out *out)
+{
+    if (field->level > level) {
+        return;
+    }
+    json_out_key(out, field->name);
+    if (field->kind == SHAPE_PART) {
+        show_fields(field->part, value, level, out);
+    } else {
+        shape_show_value(field, value, out);
+    }
+}
+
+static void show_fields(const struct shape *shape, struct bytes row, uint32_t level,
+                        struct json_out *out)
+{
+    const struct shape_field *field = NULL;
+    struct bytes value;
+    json_out_object(out);
+    for (struct reader r = reader_of(row); shape_next(shape, &r, &field, &value);) {
+        show_field(field, value, level, out);
+    }
+    json_out_object_end(out);
+}
+
 enum err manifest_show(const struct manifest *manifest, struct json_out *out)
+{
+    return manifest_show_up_to_level(manifest, UINT32_MAX, out);
+}
+
+enum err manifest_show_up_to_level(const struct manifest *manifest, uint32_t level,
+                                   struct json_out *out)
 {
     struct buf whole;
     buf_init(&whole, WHOLE_MAX);
     enum err err = shape_store(&MANIFEST_SHAPE, manifest, &whole);
-    json_out_object(out);
-    shape_show(&MANIFEST_SHAPE, err == ERR_OK ? buf_bytes(&whole) : bytes_of(NULL, 0), out);
-    json_out_object_end(out);
+    show_fields(&MANIFEST_SHAPE, err == ERR_OK ? buf_bytes(&whole) : bytes_of(NULL, 0), level, out);
     buf_done(&whole);
     TRY(err);
     return out->err;
@@ -23,7 +57,7 @@ enum err manifest_show(const struct manifest *manifest, struct json_out *out)
 
 /* `hidden` has the same fields as `whole`. */
 static void show_chosen_fields(struct bytes whole, struct bytes hidden, bool hides_commands,
-                               struct json_out *out)
+                               uint32_t level, struct json_out *out)
 {
     const struct shape_field *field = NULL;
     struct bytes value;
@@ -33,13 +67,12 @@ static void show_chosen_fields(struct bytes whole, struct bytes hidden, bool hid
            shape_next(&MANIFEST_SHAPE, &rows[1], &field, &placeholder)) {
         const bool has_variables = field->at == offsetof(struct manifest, env) ||
                                    field->at == offsetof(struct manifest, build);
-        json_out_key(out, field->name);
-        shape_show_value(field, hides_commands || has_variables ? placeholder : value, out);
+        show_field(field, hides_commands || has_variables ? placeholder : value, level, out);
     }
 }
 
 enum err manifest_show_hidden(const struct manifest *manifest, const struct manifest *other,
-                              bool hides_commands, struct json_out *out)
+                              bool hides_commands, uint32_t level, struct json_out *out)
 {
     struct buf rows;
     struct buf hidden;
@@ -54,7 +87,8 @@ enum err manifest_show_hidden(const struct manifest *manifest, const struct mani
     }
     json_out_object(out);
     if (err == ERR_OK) {
-        show_chosen_fields(bytes_of(rows.data, len), buf_bytes(&hidden), hides_commands, out);
+        show_chosen_fields(bytes_of(rows.data, len), buf_bytes(&hidden), hides_commands, level,
+                           out);
     }
     json_out_object_end(out);
     buf_done(&hidden);

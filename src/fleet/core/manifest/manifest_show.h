@@ -12,11 +12,14 @@ enum {
 
 /* Writes the manifest as one JSON object. Returns ERR_FULL if the output does not fit. */
 ERR_CHECKED enum err manifest_show(const struct manifest *manifest, struct json_out *out);
-/* Likewise, with placeholders for the values of variables and, if `hides_commands`, for commands
- * and the query strings of probes. They say whether `other` has another value. */
+/* Likewise, without the keys that require a feature level above `level`. */
+ERR_CHECKED enum err manifest_show_up_to_level(const struct manifest *manifest, uint32_t level,
+                                               struct json_out *out);
+/* Likewise, also with placeholders for the values of variables and, if `hides_commands`, for
+ * commands and the query strings of probes. They say whether `other` has another value. */
 ERR_CHECKED enum err manifest_show_hidden(const struct manifest *manifest,
                                           const struct manifest *other, bool hides_commands,
-                                          struct json_out *out);
+                                          uint32_t level, struct json_out *out);
 /* Appends the manifest as YAML. `fields` is the row that the manifest was loaded from; values
  * missing from that row are marked as defaults. Returns ERR_FULL if the output does not fit. */
 ERR_CHECKED enum err manifest_show_yaml(const struct manifest *manifest, struct bytes fields,

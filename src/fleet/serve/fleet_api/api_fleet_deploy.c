@@ -404,11 +404,11 @@ static enum err check_feature_level(const struct deploy_request *self, uint32_t 
     if (level < LEVEL_SECOND) {
         return err_note_set(note, ERR_UNSUPPORTED, WEB_NOT_YET);
     }
-    if (kind == FLEET_CMD_DEPLOY_FIFTH && level < LEVEL_FIFTH) {
+    if (kind == FLEET_CMD_DEPLOY_FIFTH && level < LEVEL_FIFTH &&
+        (self->manifest.isolated || self->manifest.expand_env ||
+         manifest_has_newer_protocol(fields))) {
         return err_note_set(note, ERR_UNSUPPORTED, "%s: " WEB_NOT_YET,
-                            self->manifest.isolated          ? "\"isolated\", and so an environment"
-                            : self->manifest.offer.count > 0 ? "\"offer\""
-                            : self->manifest.private_tmp     ? "\"private_tmp\""
+                            self->manifest.isolated ? "\"isolated\", and so an environment"
                             : self->manifest.expand_env
                                 ? "${secret:PATH} in \"env\""
                                 : "\"protocol\" with the value http or tcp");

@@ -4,6 +4,7 @@
 #include "clk/clk_now.h"
 #include "fleet/fleet_project.h"
 #include "fleet_api/api_fleet.h"
+#include "level/level.h"
 #include "lifecycle/lifecycle_worker.h"
 #include "load_report/load_report_usage.h"
 #include "manifest/manifest_project.h"
@@ -540,9 +541,15 @@ enum err api_fleet_render_service(const struct api_fleet_render_params *page)
 static enum err render_service_file(struct render_context *s, const struct manifest *other)
 {
     struct access_state acls;
+    uint32_t level = 0;
     TRY(access_state_get(s->page.txn, &acls));
-    return s->page.may_deploy ? manifest_show(&s->manifest, s->page.out)
-                              : manifest_show_hidden(&s->manifest, other, acls.on, s->page.out);
+    TRY(level_read_active(s->page.txn, &level));
+    /* Clients deploy this file again, and the cluster would reject the keys of a later level. The
+     * keys of level 4 have always been listed. */
+    level = level > LEVEL_FOURTH ? level : LEVEL_FOURTH;
+    return s->page.may_deploy
+               ? manifest_show_up_to_level(&s->manifest, level, s->page.out)
+               : manifest_show_hidden(&s->manifest, other, acls.on, level, s->page.out);
 }
 
 enum err api_fleet_render_release(const struct api_fleet_render_params *page)

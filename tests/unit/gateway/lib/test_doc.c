@@ -548,7 +548,8 @@ static void a_viewer_gets_placeholders_for_the_commands_of_a_container(void **st
     }
     buf_init(&shown, 1 << 20);
     json_out_init(&out, &shown, false);
-    assert_int_equal(manifest_show_hidden(&manifests[0], &manifests[1], true, &out), ERR_OK);
+    assert_int_equal(manifest_show_hidden(&manifests[0], &manifests[1], true, UINT32_MAX, &out),
+                     ERR_OK);
     show_service_file(buf_bytes(&shown), false, &refusal);
     assert_non_null(memmem(refusal.data, refusal.len, "placeholder", strlen("placeholder")));
     assert_int_equal(buf_append(&shown, bytes_of("", 1)), ERR_OK);

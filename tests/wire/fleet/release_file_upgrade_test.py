@@ -1,0 +1,34 @@
+#!/usr/bin/env python3
+"""The service files of a node that was upgraded from 0ae66464, before the feature version rises. release_file_upgrade_test.py PROGRAM."""
+
+import pathlib
+import sys
+
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / "lib"))
+import released  # noqa: E402
+import rig  # noqa: E402
+from fleet_rig import Fleet  # noqa: E402
+from rig import Failure, check  # noqa: E402
+
+
+def the_file_of_a_release_can_be_deployed_again_and_a_newer_key_is_named() -> None:
+    """A restore deploys such a file to load a dump."""
+    node = fleet.nodes[0]
+    fleet.deploy("db", listen="none", run="exec sleep 999", volumes=["rows"], backup={"prepare": "true"}, place={"require": ["disk=none"]})
+    released.replace(fleet, node, pathlib.Path(sys.argv[1]).resolve())
+    file = node.api("GET", "services/db/releases/1")["file"]
+    node.api("POST", "deploy", file | {"name": "copy"})
+    error = ""
+    try:
+        node.api("POST", "deploy", file | {"backup": {"skip": True}})
+    except Failure as failure:
+        error = str(failure)
+    check("backup.skip" in error and "higher feature version" in error, error)
+
+
+if __name__ == "__main__":
+    old = released.program(released.FOURTH)
+    if old is None:
+        sys.exit(rig.skip_all(released.why_missing()))
+    with Fleet(old, 1) as fleet:
+        sys.exit(rig.run_cases([the_file_of_a_release_can_be_deployed_again_and_a_newer_key_is_named]))
