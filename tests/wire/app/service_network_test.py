@@ -184,10 +184,15 @@ def a_registration_is_listed_at_the_address_where_its_process_listens() -> None:
 
 
 def a_reload_loses_no_request_and_a_crash_leaves_tcp() -> None:
+    def count_tunnel_bytes() -> list[int]:
+        return [int(line.split()[1]) for machine in site.machines for line in sorted(machine.run("wg", "show", "flotilla-wg", "transfer").splitlines())]
+    before = count_tunnel_bytes()
     with no_call_fails():
         for machine in site.machines:
             machine.run("systemctl", "reload", "flotilla")
     site.wait_healthy()
+    after = count_tunnel_bytes()
+    check(all(old <= new for old, new in zip(before, after, strict=True)), f"a node has removed a peer from its tunnel: {before}, {after}")
     first = site.machines[0]
     with python_in_web('import sys, urllib.request; sys.stdin.read(); print(urllib.request.urlopen("http://api/who", timeout=30).read())') as client:
         first.write("/run/systemd/system/flotilla.service.d/stay-down.conf", "[Service]\nRestart=no\n")

@@ -248,6 +248,10 @@ struct net_addr supervisor_resolve_host(struct supervisor *s, struct bytes name)
 uint32_t supervisor_resolve_ipv4(struct supervisor *s, struct bytes name);
 /* Returns why the router has not carried out the whole plan's table, or "". */
 const char *supervisor_plan_failure(const struct supervisor *s);
+/* Until the first plan, finds the listeners, so that a new server withdraws none that its
+ * predecessor has reported. Errors: those of the tables. */
+ERR_CHECKED enum err supervisor_scan_listeners_at_start(struct supervisor *s,
+                                                        struct table_txn *txn);
 /* Call after the shims have been opened. */
 void supervisor_network_open(struct supervisor *s);
 /* Counts what still has to close in s->closing. */

@@ -657,6 +657,7 @@ static enum err build_network_plan_in_txn(void *context, struct table_txn *txn)
     network->has_unknown_address = false;
     network->has_sleeping_service = false;
     memset(network->foreign_slots, 0, sizeof(network->foreign_slots));
+    TRY(supervisor_scan_listeners_at_start(s, txn));
     TRY(read_separation(p, level));
     mark_lasting_stable_ports(p);
     network_plan_own_instances(p);

@@ -11,6 +11,7 @@
 #include "rollout/rollout.h"
 #include "supervisor/supervisor_network.h"
 #include "supervisor/supervisor_priv.h"
+#include "text/text.h"
 
 #include <stdio.h>
 
@@ -318,6 +319,15 @@ struct node_capacity_update_check {
     struct buf body; /* the encoded offer; empty if nothing needs to be proposed */
 };
 
+static bool has_label_of_perimeter(struct bytes labels)
+{
+    bool is_found = false;
+    for (struct bytes label; !is_found && text_next_item(&labels, &label);) {
+        is_found = perimeter_is_own_label(label);
+    }
+    return is_found;
+}
+
 static enum err encode_offer_if_changed(void *context, struct table_txn *txn)
 {
     struct node_capacity_update_check *comparison = context;
@@ -328,6 +338,7 @@ static enum err encode_offer_if_changed(void *context, struct table_txn *txn)
     if (table_applied(txn, &index) != ERR_OK || index < s->rows.index) {
         return ERR_INCOMPLETE;
     }
+    TRY(supervisor_scan_listeners_at_start(comparison->supervisor, txn));
     enum err err = fleet_get_row(txn, FLEET_NODE, bytes_of(NULL, 0), node, &row);
     if (err == ERR_NOT_FOUND) {
         uint32_t services = 0;
@@ -340,6 +351,9 @@ static enum err encode_offer_if_changed(void *context, struct table_txn *txn)
         return err;
     }
     TRY(err);
+    if (s->shims != NULL && s->network->planned == 0 && has_label_of_perimeter(row.node.labels)) {
+        return ERR_OK; /* the peers would take down the tunnel until the first plan restores it */
+    }
     struct buf known;
     buf_init(&known, ROW_BYTES_MAX);
     row.node.draining = false;

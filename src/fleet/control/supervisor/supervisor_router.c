@@ -368,7 +368,9 @@ static void compute_plan(struct supervisor_network *network, bool must_send)
         buf_done(&ports);
         return;
     }
-    network->planned++;
+    if (++network->planned == 1) {
+        supervisor_schedule_offer(network->supervisor);
+    }
     must_send = must_send || network->planned == 1 ||
                 !bytes_eq(buf_bytes(&plan), buf_bytes(&network->plan));
     if (err == ERR_TOO_LARGE) {
@@ -519,16 +521,19 @@ static bool is_assigned_port(void *self, uint16_t port)
     return is_found;
 }
 
-/* Other programs may run as a user that a service file names, so the cgroup decides if it can. */
+/* Other programs may run as a user that a service file names, so the cgroup decides if it can. A new server does not know the origins of instances at once. */
 static struct bytes find_service_of_socket(void *self, const struct listening_socket *socket)
 {
     MAP_FOREACH (node, &((const struct supervisor *)self)->instances) {
         const struct supervised_instance *it =
             CONTAINER_OF(node, struct supervised_instance, by_key);
         const struct service_origin *origin = &it->identity.origin;
+        const uint32_t user = origin->uid == 0 && netplan_is_service_user(socket->uid)
+                                  ? shim_usual_user_id(bytes_of_str(it->key.name))
+                                  : origin->uid;
         if (origin->cgroup != 0 && socket->cgroup != 0 && !netplan_is_service_user(socket->uid)
                 ? origin->cgroup == socket->cgroup
-                : origin->uid != 0 && origin->uid == socket->uid) {
+                : user != 0 && user == socket->uid) {
             return bytes_of_str(it->key.name);
         }
     }
@@ -637,6 +642,25 @@ static void scan_listeners_if_due(struct supervisor_network *network, clk_ns now
             supervised_schedule_evaluation(CONTAINER_OF(node, struct supervised_instance, by_key));
         }
     }
+}
+
+enum err supervisor_scan_listeners_at_start(struct supervisor *s, struct table_txn *txn)
+{
+    struct access_members members = {0};
+    struct separation separation;
+    struct arena arena;
+    if (s->network->planned > 0) {
+        return ERR_OK;
+    }
+    arena_init(&arena, 4096, SIZE_MAX);
+    const enum err err = service_identity_list_members(txn, &arena, &members);
+    separation_init(&separation, members);
+    s->network->has_separated_services = separation.has_separated_members;
+    s->network->scan_at = 0;
+    scan_listeners_if_due(s->network, loop_now(s->controller.loop));
+    separation_done(&separation);
+    arena_done(&arena);
+    return err;
 }
 
 /* ---- opening and closing --------------------------------------------------------------------- */
