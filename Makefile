@@ -25,7 +25,7 @@ PREFIX ?= /usr/local
 MESON_BUILD = build/build.ninja
 
 .PHONY: all run test coverage test-firewalls test-shop instruction-baseline bench bench-general bench-raft bench-zookeeper bench-queue bench-queue-memory bench-logs bench-search bench-metrics bench-mixed bench-traces bench-fleet bench-containers bench-https nats-stories witness-nats witness-natscli bench-grpc bench-calls witness-grpc witness-logcli witness-jaeger witness-moving bench-registry bench-consul consul-stories bench-dns witness-dns witness-agent witness-login witness-logql witness-rules witness-otel witness-promql witness-oidc witness-oauth2-proxy bench-auth witness-dubbo bench-failover bench-delay bench-restart bench-restore bench-backup-cost bench-blocks bench-waiting bench-removals bench-groups bench-scale bench-stack witness sim sim-sanitized sim-mutants explore \
-	fuzz guard-property witness-spellings explore-mutants chaos chaos-gateway chaos-zookeeper chaos-registry chaos-queue chaos-logs chaos-fleet chaos-containers chaos-problems chaos-healthy chaos-mutants bench-checks deb static package-build check-released check-package check-package-wire check-cluster-up check-tunnel check-tutorial check-restore check-spring check-frameworks check-compose check-postgres-ha check-backups check-arm64 install clean format pages pictures bench-console gates check-fresh help
+	fuzz guard-property witness-spellings explore-mutants chaos chaos-gateway chaos-zookeeper chaos-registry chaos-queue chaos-logs chaos-fleet chaos-containers chaos-problems chaos-healthy chaos-mutants bench-checks deb static package-build check-released check-package check-package-wire check-cluster-up check-tunnel check-tutorial check-restore check-spring check-frameworks check-environments check-compose check-postgres-ha check-backups check-arm64 install clean format pages pictures bench-console gates check-fresh help
 
 all: $(MESON_BUILD)
 	ninja -C build
@@ -85,6 +85,7 @@ Compatibility with third-party software:
   witness               Run Consul and ZooKeeper applications during failovers; PROGRAMS="npm vault" selects some
   check-spring          Operate examples/spring on three machines under calls (needs root); STEPS=release selects steps
   check-frameworks      Generate, init and deploy a new project of each framework (needs root); STEPS=django selects some
+  check-environments    Run a Spring and a Django project as staging and production on three machines (needs root)
   check-compose         Import and operate three Compose projects on three machines (needs root); STEPS=crash selects steps
   check-backups         Back up and restore real databases (needs root)
   check-postgres-ha     Fail over, replace and restore a replicated PostgreSQL (needs root); STEPS=partition selects steps
@@ -604,6 +605,11 @@ check-frameworks: $(MESON_BUILD)
 	ninja -C build flotilla
 	if ! command -v gradle >/dev/null && [ ! -d build/gradle ]; then micromamba create -y -q -p build/gradle -c conda-forge gradle; fi
 	PATH="$$PATH:$(CURDIR)/build/gradle/bin" python3 tests/witness/frameworks_witness.py build/flotilla $(STEPS)
+
+check-environments: $(MESON_BUILD)
+	ninja -C build flotilla
+	mvn --batch-mode --quiet --file examples/spring --projects storefront,orders package
+	python3 tests/chaos/environments.py build/flotilla
 
 check-compose: $(MESON_BUILD)
 	ninja -C build flotilla
