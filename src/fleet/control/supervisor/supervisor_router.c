@@ -521,7 +521,8 @@ static bool is_assigned_port(void *self, uint16_t port)
     return is_found;
 }
 
-/* Other programs may run as a user that a service file names, so the cgroup decides if it can. A new server does not know the origins of instances at once. */
+/* Other programs may run as a user that a service file names, so the cgroup decides if it can.
+ * A new server does not know the origins of instances at once. */
 static struct bytes find_service_of_socket(void *self, const struct listening_socket *socket)
 {
     MAP_FOREACH (node, &((const struct supervisor *)self)->instances) {
