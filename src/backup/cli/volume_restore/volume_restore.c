@@ -125,6 +125,13 @@ static bool is_of_recreated_volume(const struct restore_plan *plan, const char *
             last_ms = max_u64(last_ms, kept_ms);
         }
     }
+    /* A new member of a replica group has copied its data from the older members. */
+    JSON_IN_FOREACH (replica, json_object_get(plan->volumes, "volumes")) {
+        if (cli_volume_are_replicas(cli_volume_find(plan->volumes, name), replica) &&
+            cli_fleet_time_field(replica, "made") < last_ms) {
+            return false;
+        }
+    }
     return last_ms > 0 && last_ms < cli_fleet_time_field(part, "made");
 }
 
