@@ -372,7 +372,6 @@ def an_isolated_project_and_the_others_reach_only_their_own_services() -> None:
             wanted |= {"http://c1.service.consul/": "stage/c1", "http://c1-of-shop.service.consul/": ""}
         expect_pages(caller, wanted)
     check(machines.run("curl", "-sS", "http://10.0.0.2:18080/") == "shop/c2\n", "the published port is closed to other machines")
-    check_unreported_ports_are_closed()
     for caller, hidden in ("p1", "stage"), ("stage-p1", "shop"):
         # The first name means the caller's own project, and the second is outside that project.
         own_port = running[caller.replace("p1", "p2")]["address"].split(":")[1]
@@ -381,6 +380,7 @@ def an_isolated_project_and_the_others_reach_only_their_own_services() -> None:
         check(re.findall(r"service = 1 \d+ (\d+)", records) == [own_port], f"{caller} finds {records}")
         hosts = first.on(*exec_command(caller, "cat /etc/hosts"))
         check(hidden not in hosts.partition("# Services")[2], hosts)
+    check_unreported_ports_are_closed()  # comes last, because the second node's services may be critical for a while afterwards
     for resolver in resolvers:
         resolver.kill()
         resolver.wait()
