@@ -248,6 +248,12 @@ void network_plan_remote_callee(struct network_plan_builder *p, uint32_t node, u
 
 static void plan_other_programs(struct network_plan_builder *p, struct bytes listeners)
 {
+    struct netplan_entry range = {.kind = NETPLAN_PORT_RANGE,
+                                  .port = p->supervisor->cfg.port_first,
+                                  .slot = p->supervisor->cfg.port_last};
+    for (struct bytes rest = listeners; next_remote_address(p, &rest, &range.address);) {
+        netplan_write_entry(&p->plan, &range);
+    }
     struct bytes items = listeners;
     for (struct bytes item; next_listed_item(&items, &item);) {
         struct manifest_port port;

@@ -290,10 +290,13 @@ static void encode_resource_offer(const struct supervisor *s, struct buf *to)
         (void)snprintf(labels + used, sizeof(labels) - used, "," ROUTER_PORTS_LABEL "%.*s",
                        BYTES_PRINT(published));
     }
-    if (s->network->listeners.len > 0) {
+    /* With a part of the list, other nodes would close the remaining ports. */
+    const struct bytes listeners = buf_bytes(&s->network->listeners);
+    if (listeners.len > 0 &&
+        strlen(labels) + sizeof("," NETWORK_LISTENERS_LABEL) + listeners.len <= sizeof(labels)) {
         const size_t used = strlen(labels);
         (void)snprintf(labels + used, sizeof(labels) - used, "," NETWORK_LISTENERS_LABEL "%.*s",
-                       BYTES_PRINT(buf_bytes(&s->network->listeners)));
+                       BYTES_PRINT(listeners));
     }
     char warning[FLEET_TEXT_MAX];
     const struct bytes shim_warning =

@@ -650,7 +650,8 @@ enum err supervisor_scan_listeners_at_start(struct supervisor *s, struct table_t
     struct access_members members = {0};
     struct separation separation;
     struct arena arena;
-    if (s->network->planned > 0) {
+    /* A node without shims makes no plans, and so would not keep its report current. */
+    if (s->network->planned > 0 || s->shims == NULL) {
         return ERR_OK;
     }
     arena_init(&arena, 4096, SIZE_MAX);

@@ -257,7 +257,8 @@ void router_tunnel_apply_plan(struct router *router, struct bytes plan)
     buf_init(&tunnel->plan, NETPLAN_BYTES_MAX);
     struct writer w = writer_of(&tunnel->plan);
     for (struct netplan_entry entry; is_wanted && netplan_read_entry(&r, &entry);) {
-        if (entry.kind == NETPLAN_PORT_RANGE || entry.kind >= NETPLAN_TUNNEL) {
+        if ((entry.kind == NETPLAN_PORT_RANGE && entry.address == 0) ||
+            entry.kind >= NETPLAN_TUNNEL) {
             netplan_write_entry(&w, &entry);
         }
     }

@@ -100,7 +100,9 @@ enum netplan_entry_kind {
      * `slot` is NETPLAN_SILENT or 0. */
     NETPLAN_NODE,
     /* The router of feature level 4 rejects a plan with any of the following kinds. */
-    NETPLAN_PORT_RANGE, /* instances listen on the ports from `port` to `slot` */
+    /* Instances listen on the ports from `port` to `slot`. Further entries repeat that range for
+     * each `address` of another machine whose other listeners in the range are in the plan. */
+    NETPLAN_PORT_RANGE,
     /* The service `name` runs here in the container `slot`, or else as the user `address`. */
     NETPLAN_CALLER,
     /* The processes of the project with the number `port` use the hosts file with the ID

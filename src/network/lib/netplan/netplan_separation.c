@@ -11,7 +11,8 @@
 #include <stdlib.h>
 
 /* An instance that has just started on another machine is not in the plan yet. A caller may
- * therefore use only the known ports of that machine's range.
+ * therefore use only the known ports of that machine's range. At an address whose listeners no node
+ * reports, as with --fleet off or behind a NAT, that rule applies only to isolated callers.
  *
  * Nor is a port that a process has just opened by itself. Until it is, the chain `listening` drops
  * an isolated process's SYN-ACK, so the caller's next SYN is checked against the new plan. */
@@ -48,6 +49,7 @@ static const char DECLARATIONS[] =
     "set filtered_containers { type ipv4_addr; }\n"
     "set isolated_containers { type ipv4_addr; }\n"
     "set other_machines { type ipv4_addr; }\n"
+    "set scanned_machines { type ipv4_addr; }\n"
     "chain callees_0 {\n"
     "  accept\n"
     "}\n"
@@ -100,6 +102,11 @@ static enum err write_rules_of_entry(const struct netplan_entry *entry, struct b
                           ", " NETPLAN_IP " }; }\n",
                           NETPLAN_IP_PRINT(entry->address),
                           NETPLAN_IP_PRINT(netplan_target_at(entry->targets, 0).address));
+    }
+    if (entry->kind == NETPLAN_PORT_RANGE && entry->address != 0) {
+        return buf_printf(
+            to, "set scanned_machines { type ipv4_addr; elements = { " NETPLAN_IP " }; }\n",
+            NETPLAN_IP_PRINT(entry->address));
     }
     /* The kernel's datagrams of the overlay and the tunnel keep the user of the inner packet. */
     if (entry->kind == NETPLAN_OVERLAY_PEER || entry->kind == NETPLAN_TUNNEL_PEER) {
@@ -218,8 +225,10 @@ enum err netplan_write_separation_chains(struct bytes plan, uint32_t tag, struct
     for (struct netplan_entry entry; netplan_read_entry(&r, &entry);) {
         TRY(write_rules_of_entry(&entry, to));
     }
-    TRY(buf_printf(to, "chain unknown_ports {\nth dport %u-%u goto separated\n}\n", range.port,
-                   range.slot));
+    TRY(buf_printf(to,
+                   "chain unknown_ports {\nth dport != %u-%u accept\n"
+                   "ip daddr @scanned_machines goto separated\ngoto unless_isolated\n}\n",
+                   range.port, range.slot));
     buf_init(&callees, SIZE_MAX);
     list_callees(plan, tag, &callees);
     const enum err err = write_callee_maps(&callees, to);

@@ -374,6 +374,27 @@ static void a_port_that_two_services_claim_belongs_to_the_first(void **state)
 
 #define TEST(name) cmocka_unit_test_setup_teardown(name, empty_plan, empty_plan)
 
+static void unknown_ports_are_closed_to_all_callers_only_at_scanned_addresses(void **state)
+{
+    (void)state;
+    const struct netplan_endpoint none = {0};
+    struct netplan_entry range = {.kind = NETPLAN_PORT_RANGE, .port = SLOT, .slot = SLOT};
+    struct buf rules;
+    add_entry((struct netplan_entry){.kind = NETPLAN_FILTERED_CALLER, .slot = SLOT}, none, 0);
+    add_entry(range, none, 0);
+    range.address = 0x0a000002;
+    add_entry(range, none, 0);
+    buf_init(&rules, NETPLAN_BYTES_MAX);
+    assert_int_equal(
+        netplan_write_nft_rules(buf_bytes(&plan), &(struct netplan_node_params){0}, &rules),
+        ERR_OK);
+    const char *wanted = "set scanned_machines { type ipv4_addr; elements = { 10.0.0.2 }; }\n"
+                         "chain unknown_ports {\nth dport != 20001-20001 accept\n"
+                         "ip daddr @scanned_machines goto separated\ngoto unless_isolated\n}";
+    assert_non_null(memmem(rules.data, rules.len, wanted, strlen(wanted)));
+    buf_done(&rules);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -389,6 +410,7 @@ int main(void)
         TEST(a_host_name_resolves_in_both_directions_unless_it_is_ambiguous),
         TEST(the_lines_of_a_hosts_file_stay_in_place_and_the_machine_keeps_its_names),
         TEST(a_port_that_two_services_claim_belongs_to_the_first),
+        TEST(unknown_ports_are_closed_to_all_callers_only_at_scanned_addresses),
         TEST(only_addresses_enter_the_firewall),
         TEST(a_plan_cannot_divert_the_traffic_of_other_programs),
         TEST(rules_exist_only_with_a_container_and_hold_no_text_of_the_plan)};
