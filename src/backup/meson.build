@@ -6,6 +6,8 @@ modules = [
   'cli/state_backup',
   'cli/offsite',
   'cli/volume_restore',
+  'cli/cluster_restore',
+  'cli/volume_cli',
   'cli/backup_verify',
   'cli/backups_cli',
 ]

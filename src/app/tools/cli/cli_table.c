@@ -18,6 +18,7 @@
 #include "text/text.h"
 #include "traces_cli/traces_cli.h"
 #include "ui_cli/ui_cli.h"
+#include "volume_cli/volume_cli.h"
 #include "zookeeper_cli/zookeeper_cli.h"
 
 #include <limits.h>
@@ -45,8 +46,9 @@ static const struct cli_table SERVERS_CLI = {.topics = {&CLI_AREA_SERVERS}};
 
 /* Where several tables have commands under the same topic, the help lists them in this order. */
 static const struct cli_table *const TABLES[] = {
-    &CONSUL_CLI, &DISCOVERY_CLI, &QUEUE_CLI, &APP_CLI, &CLUSTER_UP_CLI, &CLUSTER_CLI, &FLEET_CLI, &GATEWAY_CLI,
-    &LOGS_CLI, &ALERTS_CLI, &TRACES_CLI, &KV_CLI, &ZOOKEEPER_CLI, &BACKUPS_CLI, &OFFSITE_CLI, &UI_CLI, &SERVERS_CLI,
+    &CONSUL_CLI, &DISCOVERY_CLI, &QUEUE_CLI, &APP_CLI, &CLUSTER_UP_CLI, &CLUSTER_CLI, &FLEET_CLI, &VOLUME_CLI,
+    &GATEWAY_CLI, &LOGS_CLI, &ALERTS_CLI, &TRACES_CLI, &KV_CLI, &ZOOKEEPER_CLI, &BACKUPS_CLI, &OFFSITE_CLI, &UI_CLI,
+    &SERVERS_CLI,
 };
 
 /* The order of the topics in the help. */

@@ -1,1 +1,1 @@
-app_sources += files('offsite_cli.c', 'offsite_restore.c')
+app_sources += files('offsite_cli.c', 'offsite_machine.c')

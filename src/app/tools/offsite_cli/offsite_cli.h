@@ -1,5 +1,5 @@
-/* The `flotilla offsite` commands (ADR 0120). The subsystem `backup` implements all but the restore
- * of a cluster, which replaces this machine's installation. */
+/* The `flotilla offsite` commands (ADR 0120). The subsystem `backup` implements them. This module
+ * adds what the restore of a cluster must know about this machine's installation. */
 #ifndef OFFSITE_CLI_OFFSITE_CLI_H
 #define OFFSITE_CLI_OFFSITE_CLI_H
 

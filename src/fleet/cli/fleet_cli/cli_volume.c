@@ -1,4 +1,4 @@
-/* Defines the `flotilla volume` commands, and implements `volume ls` and `volume rm`. */
+/* Finds, lists and deletes volumes, as `flotilla volume ls` and `volume rm` do. */
 #include "fleet_cli/cli_volume.h"
 
 #include "cli_common/cli_project.h"
@@ -201,7 +201,7 @@ static int print_volumes(const struct cli_work *work, const json_t *volumes)
     return cli_print_columns(work, COLUMNS, COUNT_OF(COLUMNS), volumes);
 }
 
-static int list_volumes(const struct cli_work *work)
+int cli_volume_list(const struct cli_work *work)
 {
     static const struct cli_column ANONYMOUS[] = {
         {"ANONYMOUS VOLUME", "name", cli_field_cell},
@@ -267,7 +267,7 @@ static int delete_volume(const struct cli_work *work, const json_t *volume, cons
     return CLIENT_OK;
 }
 
-static int remove_volume(const struct cli_work *work)
+int cli_volume_remove(const struct cli_work *work)
 {
     json_t *answer = NULL;
     const bool purges = fleet_options(work)->purge;
@@ -320,66 +320,3 @@ int cli_volume_remove_all(const struct cli_work *work, const char *key)
     json_decref(answer);
     return code;
 }
-
-/* clang-format off */
-#define AT(field) offsetof(struct fleet_cli_options, field)
-#define FLAG_PROJECT CLI_FLAG_PROJECT(fleet_cli_options, "Project that the volumes belong to")
-#define CLI_FLAGS_VOLUME                                                                           \
-    FLAG_PROJECT,                                                                                  \
-    {"secret-file", FLAG_TEXT, "FILE", "Cluster secret, for remote access without a token",        \
-     offsetof(struct cli_options, secret_file)},                                                   \
-    CLI_FLAGS_COMMON
-static const struct flag FLAGS_LIST[] = {CLI_FLAG_STALE, FLAG_PROJECT, CLI_FLAGS_COMMON};
-static const struct flag FLAGS_BACKUP[] = {
-    {"stop", FLAG_SWITCH, NULL, "Stop the volume's services during the backup, to make it consistent", AT(stop)},
-    {"force", FLAG_SWITCH, NULL, "Copy the files while services use them; not safe for a database", AT(force)},
-    CLI_FLAGS_VOLUME};
-static const struct flag FLAGS_RESTORE[] = {
-    {"node", FLAG_TEXT, "NODE", "Restore on this node (default: the volume's node)", AT(node)},
-    CLI_FLAG_YES, CLI_FLAGS_VOLUME};
-static const struct flag FLAGS_MOVE[] = {
-    {"no-copy", FLAG_SWITCH, NULL, "Use the directory that NODE already has, as after its machine has joined again", AT(no_copy)},
-    CLI_FLAG_YES, CLI_FLAGS_VOLUME};
-static const struct flag FLAGS_REMOVE[] = {
-    {"purge", FLAG_SWITCH, NULL, "Delete the data at once, together with the kept data of earlier restores", AT(purge)},
-    CLI_FLAG_YES, CLI_FLAGS_VOLUME};
-
-static const struct cli_command COMMANDS[] = {
-    {"volume ls", "", "List volumes with their nodes and services", "",
-     "  flotilla volume ls\n",
-     FLAGS_OF(FLAGS_LIST), CLI_ACTION(list_volumes, 0, 0)},
-    {"volume backup", "VOLUME FILE", "Save the contents of a volume as a tar archive",
-     "FILE appears only when the archive is complete; - writes to standard output. A volume that is in\n"
-     "use requires --stop or --force.\n",
-     "  flotilla volume backup pgdata pgdata.tar --stop\n"
-     "  flotilla volume backup uploads - --force | zstd > uploads.tar.zst\n",
-     FLAGS_OF(FLAGS_BACKUP), CLI_PRIVILEGED_ACTION(cli_volume_backup, 2, 2)},
-    {"volume restore", "VOLUME FILE", "Replace the contents of a volume with a tar archive",
-     "Stops the volume's services, and starts them again afterwards. The volume changes only if the\n"
-     "whole archive is valid. FILE is uncompressed; - reads standard input. Asks for confirmation on a\n"
-     "terminal.\n",
-     "  flotilla volume restore pgdata pgdata.tar\n"
-     "  zstd -dc uploads.tar.zst | flotilla volume restore uploads - --node n2\n",
-     FLAGS_OF(FLAGS_RESTORE), CLI_PRIVILEGED_ACTION(cli_volume_restore, 2, 2)},
-    {"volume move", "VOLUME... NODE", "Move volumes and their services to another node",
-     "Stops the services, copies the data through this command, and starts the services on NODE. The\n"
-     "old copy is deleted only when the new copy is complete. Name all volumes of a service together.\n"
-     "Asks for confirmation on a terminal.\n",
-     "  flotilla volume move pgdata n2\n",
-     FLAGS_OF(FLAGS_MOVE), CLI_PRIVILEGED_ACTION(cli_volume_move, 2, CLI_VOLUMES_MOVED_MAX + 1)},
-    {"volume rm", "VOLUME", "Delete a volume and all its data",
-     "Fails unless the volume's services are stopped or removed. Asks for confirmation on a terminal.\n"
-     "The node keeps the data of a named volume for 7 days, space permitting; see flotilla backups undo.\n",
-     "  flotilla volume rm pgdata\n"
-     "  flotilla volume rm scratch --purge\n",
-     FLAGS_OF(FLAGS_REMOVE), CLI_PRIVILEGED_ACTION(remove_volume, 1, 1)},
-};
-
-const struct cli_topic CLI_TOPIC_VOLUMES = {"volumes", "Volumes",
-    "A volume is a directory on one node that outlasts instances, releases and services. Volumes are\n"
-    "not replicated, and only off-site backups contain their data. A service lists its volumes in its\n"
-    "service file, as in \"volumes: [data]\", and always runs on their node. Changing or copying a volume\n"
-    "requires the same permission as deploying.\n",
-    CLI_ROWS(COMMANDS)};
-
-/* clang-format on */

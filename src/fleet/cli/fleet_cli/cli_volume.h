@@ -1,4 +1,4 @@
-/* Declares the `flotilla volume` commands. */
+/* Finds, lists and deletes volumes for the commands that concern them. */
 #ifndef FLEET_CLI_CLI_VOLUME_H
 #define FLEET_CLI_CLI_VOLUME_H
 
@@ -13,7 +13,9 @@ enum {
     CLI_VOLUMES_MOVED_MAX = MANIFEST_VOLUMES_MAX
 };
 
-extern const struct cli_topic CLI_TOPIC_VOLUMES;
+/* The commands `volume ls` and `volume rm`. */
+int cli_volume_list(const struct cli_work *work);
+int cli_volume_remove(const struct cli_work *work);
 
 /* Returns the volume in a response of CLI_VOLUMES, or NULL. The result is borrowed. */
 const json_t *cli_volume_find(const json_t *answer, const char *name);
@@ -52,10 +54,5 @@ enum cli_anonymous_action {
 bool cli_anonymous_warn_of_action(const struct cli_work *work, const char *service,
                                   enum cli_anonymous_action action, uint64_t count);
 bool cli_anonymous_warn_of_drain(const struct cli_work *work, uint64_t node, json_t *tied);
-
-/* Implemented in cli_volume_copy.c. */
-int cli_volume_backup(const struct cli_work *work);
-int cli_volume_restore(const struct cli_work *work);
-int cli_volume_move(const struct cli_work *work);
 
 #endif

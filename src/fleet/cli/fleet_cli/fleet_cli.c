@@ -4,7 +4,6 @@
 #include "cli_common/cli_project.h"
 #include "cluster_cli/cluster_cli.h"
 #include "compose/compose_command.h"
-#include "fleet_cli/cli_volume.h"
 #include "project_init/project_init.h"
 
 /* clang-format off */
@@ -238,8 +237,6 @@ static const struct cli_names NAMES[] = {
     {"SERVICE", NULL, "flotilla ps", DEPLOYED},
     {"NAME", "job", "flotilla job list", DEPLOYED},
     {"NODE", "drain", CLI_NAMES_OF_MEMBERS},
-    {"VOLUME", "volume", "flotilla volume ls", CLI_VOLUMES "?stale", "volumes", .field = "name"},
-    {"NODE", "volume", CLI_NAMES_OF_MEMBERS},
     {"PATH", "secret", .listed_by = "flotilla secret list"},
 };
 
@@ -249,8 +246,8 @@ static const struct error_help REASONS[] = {
 
 /* clang-format on */
 
-const struct cli_table FLEET_CLI = {.topics = {&TOPIC_DEPLOY, &CLI_TOPIC_SERVICE_FILE,
-                                               &CLI_TOPIC_VOLUMES, &COMPOSE_TOPIC_MIGRATION},
-                                    CLI_OPTIONS(fleet_cli_options, .common = {0}),
-                                    CLI_NAMES(NAMES),
-                                    CLI_REASONS(REASONS)};
+const struct cli_table FLEET_CLI = {
+    .topics = {&TOPIC_DEPLOY, &CLI_TOPIC_SERVICE_FILE, &COMPOSE_TOPIC_MIGRATION},
+    CLI_OPTIONS(fleet_cli_options, .common = {0}),
+    CLI_NAMES(NAMES),
+    CLI_REASONS(REASONS)};

@@ -5,13 +5,12 @@
  *
  * A journal beside the node's settings records the progress, so that the same command resumes after
  * a failure, and never restores a volume twice. */
-#include "offsite_cli/offsite_cli.h"
+#include "cluster_restore/cluster_restore.h"
 
 #include "file/file.h"
 #include "file/file_replace.h"
 #include "fleet_cli/cli_volume.h"
 #include "json_in/json_in.h"
-#include "local_node/local_node.h"
 #include "secret_store/secret_store.h"
 #include "token_cache/token_cache_offsite.h"
 
@@ -27,7 +26,7 @@
 
 struct cluster_restore {
     struct offsite_command_context *o;
-    struct local_node *node;
+    const struct restore_machine *machine;
     json_t *index;
     const char *journal_path;
     /* {"backup", "node", "done": {STEP: true}, "stopped": {SERVICE: true}, "schedule",
@@ -55,88 +54,17 @@ static int mark_step_done_in_journal(const struct cluster_restore *r, const char
     return save_journal(r);
 }
 
-static const char *data_dir(const struct cluster_restore *r)
-{
-    return r->node->config.cluster.data;
-}
-
 /* ---- offline --------------------------------------------------------------------------------- */
-
-static int check_machine_is_empty(const struct cluster_restore *r)
-{
-    const struct local_node *node = r->node;
-    const char *use =
-        local_node_is_half_cleared(node) ? NULL : local_node_describe_data_beyond_setup(node);
-    const long server = local_node_server_pid(node);
-    if (use != NULL) {
-        (void)client_fail(r->o->client, CLIENT_FAILED,
-                          "the node on this machine has %s, but a restore needs an empty one", use);
-        return client_next(CLIENT_FAILED, "restore on new machines, as with flotilla cluster up "
-                                          "MACHINE... --restore KEYFILE");
-    }
-    if (server != 0 && node->unit_pid == 0) {
-        return client_fail(r->o->client, CLIENT_FAILED,
-                           "process %ld is using %s and is not managed by systemd: stop it, then "
-                           "run this command again",
-                           server, data_dir(r));
-    }
-    return CLIENT_OK;
-}
-
-static enum err install_cluster_secret(const struct cluster_restore *r, struct err_note *note)
-{
-    const char *path = offsite_sprintf(r->o, "%s/main/secret", r->o->dir);
-    struct secret_ring ring = {0};
-    struct buf text;
-    buf_init(&text, SECRET_FILE_BYTES_MAX);
-    enum err err = file_read(path, &text, note);
-    const bool has_none = err == ERR_NOT_FOUND;
-    if (err == ERR_OK) {
-        err = secret_ring_parse(buf_bytes(&text), &ring, note);
-    }
-    if (err == ERR_OK) {
-        err = local_node_secret_write(r->node, &ring, note);
-    }
-    secret_forget(&ring);
-    buf_done(&text);
-    return has_none ? ERR_OK : err;
-}
-
-/* The node may have been a member of an empty cluster. */
-static enum err remove_join_setting(const struct local_node *node, struct err_note *note)
-{
-    const struct local_node_setting_change change = {"join", NULL};
-    struct buf text;
-    if (node->config.cluster.join == NULL) {
-        return ERR_OK;
-    }
-    buf_init(&text, LOCAL_NODE_SETTINGS_MAX);
-    enum err err = local_node_settings_edit(buf_bytes(&node->text), &change, 1, &text, note);
-    if (err == ERR_OK) {
-        err = local_node_settings_write(node, buf_bytes(&text), note);
-    }
-    buf_done(&text);
-    return err;
-}
 
 /* Runs in a child process, whose exit releases the lock for `flotilla invite`. */
 static int replace_local_node(const struct cluster_restore *r, const char *state)
 {
-    struct err_note note = {{0}};
-    char kept[PATH_MAX];
-    if (local_node_lock_for_changes(r->node, &note) != ERR_OK ||
-        (r->node->has_unit && systemd_unit_control("stop", &note) != ERR_OK) ||
-        local_node_clear(r->node, false, kept, &note) != ERR_OK ||
-        remove_join_setting(r->node, &note) != ERR_OK ||
-        install_cluster_secret(r, &note) != ERR_OK) {
-        return client_fail(r->o->client, CLIENT_FAILED, "%s", note.text);
-    }
-    if (kept[0] != '\0') {
-        offsite_print("The previous node's files were moved to %s.", kept);
-    }
+    CLIENT_TRY(r->machine->clear(r->machine, r->o));
     const char *id = offsite_sprintf(r->o, "%u", (unsigned)client_number(r->journal, "node"));
     const struct offsite_child_process_spec child = offsite_flotilla_child_spec(
-        r->o, OFFSITE_ARGS("snapshot", "restore", state, "--data", data_dir(r), "--id", id), false);
+        r->o,
+        OFFSITE_ARGS("snapshot", "restore", state, "--data", r->machine->data_dir, "--id", id),
+        false);
     return offsite_run_child(r->o, &child);
 }
 
@@ -176,7 +104,7 @@ static bool keep_longer_copy(int directory, const char *name)
 /* Several nodes have a copy of a file, and the copy of a segment may lack that segment's end. */
 static int keep_longer_copies(const struct cluster_restore *r, const char *folder)
 {
-    const char *path = offsite_sprintf(r->o, "%s/%s", data_dir(r), folder);
+    const char *path = offsite_sprintf(r->o, "%s/%s", r->machine->data_dir, folder);
     DIR *directory = opendir(path);
     int error = directory == NULL && errno != ENOENT ? errno : 0;
     while (directory != NULL) {
@@ -202,8 +130,8 @@ static int restore_logs(const struct cluster_restore *r)
     const struct offsite_child_process_spec tar = {
         .argv = OFFSITE_ARGS("tar", "--extract", "--ignore-zeros", "--no-same-owner", "--file=-",
                              "--one-top-level=logs", "--backup=simple", "--suffix=~"),
-        .cwd = data_dir(r),
-        .owner_of = data_dir(r)};
+        .cwd = r->machine->data_dir,
+        .owner_of = r->machine->data_dir};
     for (void *at = json_object_iter(parts); at != NULL; at = json_object_iter_next(parts, at)) {
         const char *label = offsite_sprintf(r->o, "logs of %s", json_object_iter_key(at));
         offsite_print("Restoring the %s", label);
@@ -227,9 +155,9 @@ static int authenticate_as_node(const struct cluster_restore *r)
 {
     struct err_note note = {{0}};
     char text[SECRET_TEXT_MAX];
-    local_node_switch_to_data_owner_uid(r->node, true);
-    const enum err err = token_cache_offsite_token(data_dir(r), text, &note);
-    local_node_switch_to_data_owner_uid(r->node, false);
+    r->machine->act_as_data_owner(r->machine, true);
+    const enum err err = token_cache_offsite_token(r->machine->data_dir, text, &note);
+    r->machine->act_as_data_owner(r->machine, false);
     if (err != ERR_OK) {
         return client_fail(r->o->client, CLIENT_FAILED, "%s", note.text);
     }
@@ -243,7 +171,7 @@ static int start_node_and_authenticate(const struct cluster_restore *r)
     const char *address = o->options->peer_listen;
     struct offsite_child_process_spec invite =
         offsite_flotilla_child_spec(o,
-                                    OFFSITE_ARGS("invite", "--config", r->node->path,
+                                    OFFSITE_ARGS("invite", "--config", r->machine->config_path,
                                                  address != NULL ? "--peer-listen" : NULL, address),
                                     false);
     invite.output = o->options->nodes > 1 ? STDOUT_FILENO : 0;
@@ -610,13 +538,29 @@ static int run_restore(const struct cluster_restore *r)
     return code;
 }
 
+static void explain_pending_services(struct offsite_command_context *o)
+{
+    json_t *list = client_try_get_json(o->client, CLI_FLEET_SERVICES);
+    JSON_IN_FOREACH (service, json_object_get(list, "services")) {
+        if (is_service_pending(service)) {
+            const char *name = offsite_sprintf(o, "/%s", client_text(service, "name"));
+            struct offsite_child_process_spec why =
+                offsite_flotilla_child_spec(o, OFFSITE_ARGS("why", name), false);
+            why.output = STDOUT_FILENO;
+            (void)offsite_run_child(o, &why);
+        }
+    }
+    json_decref(list);
+}
+
 static int finish_restore(const struct cluster_restore *r)
 {
     (void)unlink(r->journal_path);
     if (offsite_poll_api_until(r->o, "the services to become ready", CLI_FLEET_SERVICES,
                                are_services_up, NULL) != CLIENT_OK) {
-        return client_next(CLIENT_FAILED, "all data was restored; flotilla ps and flotilla why "
-                                          "SERVICE show what the services are waiting for");
+        explain_pending_services(r->o);
+        return client_next(CLIENT_FAILED, "all data was restored; fix what the services are "
+                                          "waiting for, and check them with flotilla ps");
     }
     offsite_print("Restored the cluster as of %s.",
                   offsite_format_age(r->o, client_text(r->index, "time")));
@@ -626,7 +570,7 @@ static int finish_restore(const struct cluster_restore *r)
 static int open_journal(struct cluster_restore *r)
 {
     struct offsite_command_context *o = r->o;
-    r->journal_path = offsite_sprintf(o, "%s.restore", r->node->path);
+    r->journal_path = offsite_sprintf(o, "%s.restore", r->machine->config_path);
     r->journal = offsite_keep_json_until_exit(o, json_load_file(r->journal_path, 0, NULL));
     if (r->journal != NULL) {
         const char *id = client_text(r->journal, "backup");
@@ -635,13 +579,13 @@ static int open_journal(struct cluster_restore *r)
                 o->client, CLIENT_FAILED,
                 "the restore of backup %s is unfinished: omit --backup to resume it, "
                 "or stop the server and delete %s and the contents of %s",
-                id, r->journal_path, data_dir(r));
+                id, r->journal_path, r->machine->data_dir);
         }
         CLIENT_TRY(cli_confirm(o->work, "Resume the unfinished restore of backup %s?", id));
         offsite_print("Resuming the restore of backup %s.", id);
         return offsite_read_backup_index(o, id, &r->index);
     }
-    CLIENT_TRY(check_machine_is_empty(r));
+    CLIENT_TRY(r->machine->check_is_empty(r->machine, o));
     const char *id = NULL;
     CLIENT_TRY(offsite_choose_backup(o, NULL, &id));
     CLIENT_TRY(offsite_read_backup_index(o, id, &r->index));
@@ -655,7 +599,7 @@ static int open_journal(struct cluster_restore *r)
                       client_text(r->index, "failed"));
     }
     CLIENT_TRY(cli_confirm(o->work, "Restore the cluster on this machine?"));
-    const uint64_t configured = r->node->plan.cluster.node.id;
+    const uint64_t configured = r->machine->node_id;
     const json_t *first = json_array_get(json_object_get(r->index, "members"), 0);
     r->journal = offsite_keep_json_until_exit(
         o,
@@ -668,7 +612,7 @@ static int open_journal(struct cluster_restore *r)
 
 static int run_restore_via_local_api(struct cluster_restore *r, struct client *client)
 {
-    struct net_addr http = r->node->plan.cluster.http;
+    struct net_addr http = r->machine->http;
     char address[NET_ADDR_TEXT_MAX];
     if (net_addr_is_any(&http)) {
         CHECK_OK(net_addr_make(BYTES_LITERAL("127.0.0.1"), net_addr_port(&http), &http));
@@ -686,17 +630,11 @@ static int run_restore_via_local_api(struct cluster_restore *r, struct client *c
     return r->o->options->state_only ? CLIENT_OK : finish_restore(r);
 }
 
-int offsite_restore(struct offsite_command_context *o)
+int cluster_restore_run(struct offsite_command_context *o, const struct restore_machine *machine)
 {
-    struct cluster_restore r = {.o = o};
-    struct err_note note = {{0}};
+    struct cluster_restore r = {.o = o, .machine = machine};
     struct client client;
-    if (local_node_open(o->options->config, &r.node, &note) != ERR_OK) {
-        return client_next(client_fail(o->client, CLIENT_FAILED, "%s", note.text),
-                           "run the command as root, or specify the server's file with --config");
-    }
     const int code = run_restore_via_local_api(&r, &client);
     o->client = &o->work->client;
-    local_node_free(r.node);
     return code;
 }

@@ -13,6 +13,7 @@
 #include "process/process.h"
 #include "tunnel_client/tunnel_client.h"
 #include "volume/volume.h"
+#include "volume_cli/volume_cli.h"
 #include "volume_seed/volume_seed.h"
 
 #include <errno.h>
@@ -384,7 +385,7 @@ static int back_up_volume(struct volume_copy *c)
                                   : download_volume_to_file(c, path);
 }
 
-int cli_volume_backup(const struct cli_work *work)
+int volume_copy_to_archive(const struct cli_work *work)
 {
     struct stat status;
     const char *path = work->words.at[1];
@@ -453,7 +454,7 @@ static int restore_volume(struct volume_copy *c)
     return code;
 }
 
-int cli_volume_restore(const struct cli_work *work)
+int volume_copy_from_archive(const struct cli_work *work)
 {
     CLIENT_TRY(cli_volume_resolve_arguments(work, 1));
     if (manifest_validate_name(bytes_of_str(work->words.at[0])) != NULL) {
@@ -548,7 +549,7 @@ static int move_volumes(struct volume_copy *c)
     return CLIENT_OK;
 }
 
-int cli_volume_move(const struct cli_work *work)
+int volume_copy_to_node(const struct cli_work *work)
 {
     CLIENT_TRY(cli_volume_resolve_arguments(work, work->words.count - 1));
     return run_copy_and_switch_volumes(work, work->words.count - 1, move_volumes);

@@ -1,0 +1,1 @@
+cli_sources += files('volume_cli.c', 'volume_copy.c')
