@@ -622,6 +622,7 @@ check-backups: $(MESON_BUILD) check-postgres-ha
 	python3 tests/wire/backup/restore_partition_drill.py build/flotilla
 	python3 tests/wire/backup/verify_drill.py build/flotilla
 	python3 tests/wire/backup/history_drill.py build/flotilla
+	python3 tests/wire/backup/upgrade_drill.py build/flotilla
 	python3 tests/wire/backup/space_drill.py build/flotilla
 
 check-postgres-ha: $(MESON_BUILD)

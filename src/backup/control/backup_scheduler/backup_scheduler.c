@@ -11,7 +11,7 @@
 #include "backup_scheduler/backup_volumes_priv.h"
 #include "clk/clk_now.h"
 #include "cron/cron.h"
-#include "level/level.h"
+#include "level/level_upgrade.h"
 #include "log/log.h"
 #include "mem/mem.h"
 #include "node/node_ext.h"
@@ -228,6 +228,18 @@ static bool has_cluster_location(const struct backup_scheduler *s, struct table_
     return has;
 }
 
+/* True if the last scheduled backup was complete, but is older than LEVEL_FIFTH and so has not
+ * recorded a result for each volume. */
+static bool lacks_volume_results(struct table_txn *txn)
+{
+    struct backup_tick_context view;
+    clk_ms upgraded_ms = 0;
+    return read_stored_backup_state(txn, &view) == ERR_OK && view.configured_ms != 0 &&
+           view.record.succeeded_ms != 0 && view.record.error.len == 0 &&
+           level_read_upgrade_time(txn, LEVEL_FIFTH, &upgraded_ms) == ERR_OK &&
+           upgraded_ms != UINT64_MAX && view.record.succeeded_ms < upgraded_ms;
+}
+
 /* Returns true once for each set of volumes that have no copy on another node, when that set has
  * lasted for FIRST_COPY_DELAY. */
 static bool is_first_copy_due(struct backup_scheduler *s, struct table_txn *txn)
@@ -248,7 +260,7 @@ static bool is_first_copy_due(struct backup_scheduler *s, struct table_txn *txn)
         return false;
     }
     s->first_copy_due = 0;
-    return has_cluster_location(s, txn);
+    return has_cluster_location(s, txn) || lacks_volume_results(txn);
 }
 
 /* A new cluster has nothing to copy, so its first backup waits for a volume or for the schedule. */
@@ -382,7 +394,7 @@ static enum err find_unprotected_volumes(void *found, struct table_txn *txn)
     const clk_ms last_ms = record->error.len > 0 ? record->due_ms : record->succeeded_ms;
     survey.oldest_recent_ms = view.configured_ms == 0 ? clk_shift(clk_wall_ms(), -RECENT_MS)
                                                       : clk_shift(last_ms, -BACKUP_GRACE_MS);
-    return backup_volumes_survey(txn, &survey);
+    return lacks_volume_results(txn) ? ERR_OK : backup_volumes_survey(txn, &survey);
 }
 
 static enum err collect_problems(struct problem_source *source, struct problem_list *found)
