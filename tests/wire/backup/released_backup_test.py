@@ -28,6 +28,7 @@ def run_in(site: Site, service: str, script: str) -> str:
 def files_and_a_dump_are_verified_and_restored_and_the_successor_prunes_them() -> None:
     with Machines(2, kind=Site) as machines:
         old, new = machines.all
+        wait_until("the node has started", lambda: old.api("/v1/flotilla/status").get("known_leader"), 60, 0.1)
         old.sh(f"systemctl stop flotilla && rm -rf /var/lib/flotilla/* && mount --bind {PREVIOUS} /var/lib/bin/flotilla && systemctl start flotilla")
         for site in old, new:
             wait_until("the node leads", lambda site=site: site.api("/v1/flotilla/status").get("known_leader"), 60, 0.1)

@@ -23,8 +23,14 @@ def the_old_machine_must_be_off_and_stops_its_instance_when_it_returns() -> None
         first.flotilla("exec db -- sh -c 'echo saved >$VOLUME_ROWS/rows' && flotilla volume move rows files n3")
         wait_until("the service runs on n3", lambda: "7777" in third.sh("ps ax"), 120, 0.2)
         first.flotilla(f"offsite backup {KEY}")
+        before_web = first.api("/v1/fleet/volumes")["volumes"][0]["backup"]["id"]
+        deploy(first, name="web", listen="none", volumes=["uploads"], run="exec sleep 8888")
+        if not any(volume["name"] == "uploads" and volume["node"] == "n3" for volume in first.api("/v1/fleet/volumes")["volumes"]):
+            first.flotilla("volume move uploads n3")
+        first.flotilla(f"offsite backup {KEY}")
         run("ip", "link", "set", "v3", "nomaster")
         wait_until("the volume is unreachable", lambda: "node_unreachable" in json.dumps(first.api("/v1/fleet/volumes")), 120, 0.2)
+        expect(first.flotilla(f"backups restore --lost --backup {before_web} --key {KEY} --old-machine-is-off", 1), "lacks the lost volume uploads")
         expect(first.flotilla(f"backups restore rows --key {KEY} --yes", 1), "may still be running on n3", "--old-machine-is-off")
         expect(first.flotilla(f"backups restore rows --key {KEY} --old-machine-is-off"), "volume files: restored")
         expect(first.flotilla("exec db -- sh -c 'cat $VOLUME_ROWS/rows'"), "saved")

@@ -322,6 +322,22 @@ static void add_connected_lost_volumes(const struct restore_plan *plan, json_t *
     }
 }
 
+/* A lost volume that the chosen backup lacks must not start empty if another backup has its data.
+ * A replica needs no backup, because it copies the data of its group. */
+static int reject_if_saved_elsewhere(const struct restore_plan *plan, const char *name)
+{
+    const json_t *volume = cli_volume_find(plan->volumes, name);
+    const json_t *backup = json_object_get(volume, "backup");
+    if (!cli_fleet_field_is(backup, "state", "separate") ||
+        cli_fleet_field_is_truthy(volume, "replica_group")) {
+        return CLIENT_OK;
+    }
+    (void)client_fail(plan->o->client, CLIENT_FAILED,
+                      "nothing was changed, because this backup lacks the lost volume %s", name);
+    return client_next(CLIENT_FAILED, "restore that volume first: flotilla backups restore %s",
+                       name);
+}
+
 /* The service of an anonymous volume is left as it is, because the data goes to a named volume. */
 int restore_select_in_place(struct restore_plan *plan, json_t *names, bool chooses_node)
 {
@@ -338,6 +354,7 @@ int restore_select_in_place(struct restore_plan *plan, json_t *names, bool choos
             return CLIENT_FAILED;
         }
         if (part == NULL) {
+            CLIENT_TRY(is_gone ? reject_if_saved_elsewhere(plan, name) : CLIENT_OK);
             offsite_print("The backup has no volume %s, so that volume %s.", name,
                           is_gone ? "starts empty" : "stays as it is");
         }
