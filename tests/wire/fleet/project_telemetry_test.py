@@ -67,11 +67,14 @@ class Site:
 
     def deploy(self, name: str, project: str, isolated: bool = True, **keys: object) -> None:
         python = "/usr/bin/python3" if os.path.exists("/usr/bin/python3") else sys.executable
-        self.must("POST", "/v1/fleet/deploy", {
-            "name": name, "project": project, "short_name": name.removeprefix(project + "-"), **({"isolated": True} if isolated else {}),
+        if isolated:
+            keys["isolated"] = True
+        file: dict[str, object] = {
+            "name": name, "project": project, "short_name": name.removeprefix(project + "-"),
             "run": f"exec {python} -ESc {shlex.quote(APPLICATION)}", "metrics": "/metrics", "rollout": AT_ONCE, "stop": {"delay": "0s"},
             "env": {"SYSLOG": str(self.syslog), "API_TOKEN": PLAIN_TOKEN,
-                    "PASSWORD": f"secret:{project}/db", "PIN": f"secret:{project}/pin"}, **keys})
+                    "PASSWORD": f"secret:{project}/db", "PIN": f"secret:{project}/pin"}}
+        self.must("POST", "/v1/fleet/deploy", file | keys)
         pid = wait_until(f"{name} is ready", lambda: next((one["pid"] for one in self.instances(name) if one["state"] == "ready"), None), 60)
         self.env[name] = dict(item.split("=", 1) for item in pathlib.Path(f"/proc/{pid}/environ").read_text().split("\0") if item)
 

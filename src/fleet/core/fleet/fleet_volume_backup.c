@@ -6,8 +6,6 @@
 #include "member/member.h"
 #include "text/text.h"
 
-#include <stdio.h>
-
 enum {
     RESULT_VERSION = 1,
     FLAG_CONSISTENT = 1 << 0,
@@ -17,10 +15,14 @@ enum {
 static struct bytes setting_name(enum fleet_backup_result_kind kind, struct bytes volume,
                                  char dest[SETTING_NAME_MAX])
 {
-    (void)snprintf(dest, SETTING_NAME_MAX, FLEET_BACKUP_SETTING_PREFIX "%016llx.%s",
-                   (unsigned long long)hash_bytes((struct hash_seed){0, 0}, volume),
-                   kind == FLEET_BACKUP_TAKEN ? "backup" : "verification");
-    return bytes_of_str(dest);
+    const struct bytes prefix = BYTES_LITERAL(FLEET_BACKUP_SETTING_PREFIX);
+    const struct bytes suffix =
+        bytes_of_str(kind == FLEET_BACKUP_TAKEN ? ".backup" : ".verification");
+    const size_t len = prefix.len + 16;
+    bytes_copy(dest, prefix);
+    text_hex64(hash_bytes((struct hash_seed){0, 0}, volume), dest + prefix.len);
+    bytes_copy(dest + len, suffix);
+    return bytes_of(dest, len + suffix.len);
 }
 
 static void write_text(struct writer *w, struct bytes text)

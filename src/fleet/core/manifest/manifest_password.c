@@ -11,8 +11,9 @@ enum {
 /* Like strspn if `is_in_set` is true, and like strcspn otherwise. */
 static size_t count_leading(struct bytes text, const char *set, bool is_in_set)
 {
+    const struct bytes members = bytes_of_str(set);
     size_t len = 0;
-    while (len < text.len && (strchr(set, text.data[len]) != NULL) == is_in_set) {
+    while (len < text.len && (bytes_find(members, text.data[len]) < members.len) == is_in_set) {
         len++;
     }
     return len;
@@ -46,9 +47,9 @@ static void add_password(struct bytes value, struct buf *list)
 
 static void add_password_of_url(struct bytes word, struct buf *list)
 {
-    const uint8_t *slashes = memmem(word.data, word.len, "://", 3);
-    if (slashes != NULL) {
-        struct bytes authority = bytes_from(word, (size_t)(slashes - word.data) + 3);
+    const struct bytes after_scheme = bytes_from(word, bytes_find(word, '/'));
+    if (bytes_has_prefix(after_scheme, BYTES_LITERAL("//"))) {
+        struct bytes authority = bytes_from(after_scheme, strlen("//"));
         authority.len = bytes_find(authority, '/');
         const size_t colon = bytes_find(authority, ':');
         const size_t at = bytes_find(authority, '@');

@@ -302,9 +302,10 @@ static enum err check_no_cycle(const struct doc_services *file, const struct doc
         (void)snprintf(cycle + len, sizeof(cycle) - len, " -> %.*s", BYTES_PRINT(name));
     } while (at != left);
     const struct doc *index = services->first;
-    for (size_t i = 0; i < left; i++) {
+    for (size_t i = 0; i < left && index != NULL; i++) {
         index = index->next;
     }
+    CHECK(index != NULL); /* `file` has one entry for each of the services */
     (void)err_note_set(note, ERR_BAD_INPUT, "\"after\" has a cycle; remove one step of %.*s%s",
                        BYTES_PRINT(index->name->text), cycle);
     return doc_refuse(index->name, note);
