@@ -988,7 +988,8 @@ static void messages_of_other_versions_are_understood(void **state)
     assert_true(message.status.status.pid == 6 && message.status.status.starts == 0);
     assert_int_equal(wire_receive(pair[1], packet, &message, NULL), ERR_OK);
     assert_true(message.probe.serial == 9 && bytes_eq_str(message.probe.text, "ok"));
-    assert_int_equal(wire_spec_decode(BYTES_LITERAL("\5\3\0"), &spec), ERR_UNSUPPORTED);
+    static const uint8_t future[] = {WIRE_SPEC_VERSION + 1, 3, 0};
+    assert_int_equal(wire_spec_decode(bytes_of(future, sizeof(future)), &spec), ERR_UNSUPPORTED);
     wire_close_fd(&pair[0]);
     wire_close_fd(&pair[1]);
 }
