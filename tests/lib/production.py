@@ -345,7 +345,7 @@ class Production:
         variables = " ".join(json.dumps(f"{key}={value}") for key, value in passed_environment().items())
         # Every unit can write reports to the temporary directory. A sanitizer needs system calls that the backup's filter denies.
         reports = f"[Service]\nReadWritePaths=-{tempfile.gettempdir()}\nPrivateTmp=no\n"
-        sanitizer = "SystemCallFilter=\nLockPersonality=no\n" if has_sanitizer(str(self._program)) else ""
+        sanitizer = "SystemCallFilter=\nLockPersonality=no\n" if has_sanitizer(str(PROGRAM)) else ""
         files = {
             "etc/hostname": f"{name}\n",
             "etc/hosts": f"127.0.0.1 localhost\n127.0.1.1 {name}\n",
