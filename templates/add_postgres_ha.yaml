@@ -164,7 +164,8 @@
       pg_hba: [local all all trust, host all all all scram-sha-256, host replication app all scram-sha-256]
     END
     # Patroni stores these settings once; patronictl edit-config changes them. With this section, an empty member could
-    # create a second database. A commit waits until a standby has it, and only that standby can take over.
+    # create a second database. A commit waits for each standby that is up. Either can therefore take over, and
+    # the other is never ahead of it, which would make writes wait for a rewind.
     [ ! -d pgdata ] || cat >>/tmp/patroni.yaml <<END
     bootstrap:
       dcs:
@@ -173,6 +174,7 @@
         retry_timeout: 9
         synchronous_mode: true
         synchronous_mode_strict: true
+        synchronous_node_count: 2
         postgresql: {use_pg_rewind: true, parameters: {max_slot_wal_keep_size: 8GB}}
     END
     export PATRONI_SUPERUSER_PASSWORD="$POSTGRES_PASSWORD" PATRONI_REPLICATION_PASSWORD="$POSTGRES_PASSWORD"

@@ -29,7 +29,8 @@ from rig import check, wait_until  # noqa: E402
 
 LIMIT_S = 300
 FAILOVER_LIMIT_S = 30
-STEPS = ["server_restart", "switchover", "partition", "machine_loss", "connection", "verification", "dropped_table_without_second_member", "dropped_table",
+STEPS = ["server_restart", "switchover", "partition", "machine_loss", "standby_loss", "connection", "verification",
+         "dropped_table_without_second_member", "dropped_table",
          "dropped_table_without_first_member", "replacement", "release", "environment"]
 PATRONI_MODULES = ("patroni", "consul", "psycopg2", "psutil", "yaml", "click", "dateutil", "prettytable", "wcwidth", "urllib3", "requests", "idna",
                    "certifi", "chardet", "charset_normalizer", "six.py", "cdiff.py")
@@ -97,7 +98,7 @@ class Database:
     def wait_settled(self) -> None:
         def is_settled() -> bool:
             members = self.members()
-            return (sorted(row["Role"] for row in members if row["State"] in ("running", "streaming")) == ["Leader", "Replica", "Sync Standby"]
+            return (sorted(row["Role"] for row in members if row["State"] in ("running", "streaming")) == ["Leader", "Sync Standby", "Sync Standby"]
                     and len({row.get("TL") for row in members}) == 1)
 
         wait_until("the primary has two standbys", is_settled, LIMIT_S, 2)
@@ -165,6 +166,15 @@ class Database:
 
     def machine_loss(self) -> None:
         self.take_primary_away(Machine.power_off).boot()
+        self.site.wait_healthy()
+
+    def standby_loss(self) -> None:
+        standby = next(row["Member"] for row in self.members() if row["Role"] == "Sync Standby" and row["Member"] != "db-c")
+        machine, start = self.machine_of(standby), time.monotonic()
+        machine.power_off()
+        self.wait_for_commits()
+        check(self.longest_pause(start) < FAILOVER_LIMIT_S, f"writes paused for {self.longest_pause(start):.1f} s")
+        machine.boot()
         self.site.wait_healthy()
 
     def partition(self) -> None:
