@@ -100,7 +100,9 @@ static bool resolve_address(struct bytes plan, struct netplan_name_scope scope,
 
 /* The node's resolvers would look up a name below service.consul without knowing the caller, so
  * the plan responds to an isolated container itself. NAME.service.consul and
- * _NAME._tcp.service.consul then mean NAME. Returns false for a name outside that zone. */
+ * _NAME._tcp.service.consul then mean NAME. The plan has no tags, so a name with a tag stays as it
+ * is and is not found: "primary.db" must not lead to a replica. Returns false for a name outside
+ * that zone. */
 static bool find_consul_service(const struct dnsmsg_name *wanted, struct dnsmsg_name *ret_name)
 {
     static const char ZONE[] = "\7service\6consul";
@@ -113,8 +115,11 @@ static bool find_consul_service(const struct dnsmsg_name *wanted, struct dnsmsg_
         return false;
     }
     const bool is_rfc2782 = labels[0].data[0] == '_';
-    return dnsmsg_name_from_text(is_rfc2782 ? bytes_from(labels[0], 1) : labels[count - 1],
-                                 ret_name);
+    if (count > 1 && !(is_rfc2782 && count == 2 && bytes_eq_str(labels[1], "_tcp"))) {
+        *ret_name = lower;
+        return true;
+    }
+    return dnsmsg_name_from_text(bytes_from(labels[0], is_rfc2782 ? 1 : 0), ret_name);
 }
 
 /* The first TCP port of a virtual address is the service's main port. */

@@ -112,7 +112,9 @@ static void an_isolated_container_resolves_only_its_own_consul_names(void **stat
     add_entry((struct netplan_entry){.kind = NETPLAN_SERVICE, .address = DB, .port = 5432}, none,
               0);
     source = NETPLAN_CONTAINERS | SLOT;
-    check_response(query_for("primary.DB.service.consul", DNSMSG_A), DNSMSG_NOERROR, DB);
+    check_response(query_for("DB.service.consul", DNSMSG_A), DNSMSG_NOERROR, DB);
+    check_response(query_for("primary.db.service.consul", DNSMSG_A), DNSMSG_NXDOMAIN, 0);
+    check_response(query_for("_db._primary.service.consul", DNSMSG_SRV), DNSMSG_NXDOMAIN, 0);
     check_response(query_for("cache.service.consul", DNSMSG_A), DNSMSG_NXDOMAIN, 0);
     const struct bytes query = query_for("_db._tcp.service.consul", DNSMSG_SRV);
     const size_t len = netplan_build_dns_response(buf_bytes(&plan), source, query, false, response);
