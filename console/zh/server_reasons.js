@@ -43,6 +43,8 @@ export const reason = {
   'the new release is ready for traffic': '新版本已可以承接流量',
   'promoted manually': '已手动全量部署',
   'the previous step passed': '上一步已通过',
+  'the previous step passed early': '上一步已提前通过',
+  'the previous step had no traffic to judge': '上一步没有可供判断的流量',
   'no caller could reach the previous step': '上一步没有调用方能访问到灰度实例',
   'the previous step had too few requests, but no failures': '上一步请求太少，但没有失败',
   'receiving all traffic; monitoring for {0}': '已承接全部流量，观察 {0}',

@@ -382,6 +382,10 @@ static void on_interrupt(int signal)
 
 int cli_deploy_release(struct deploy_command *d)
 {
+    for (struct deploy_service_definition *s = d->services; s < d->services + d->count; s++) {
+        s->options.no_watch =
+            !s->options.watch && (s->options.no_watch || s->manifest.rollout.adaptive);
+    }
     if (!d->is_several) {
         return release_single_service(d, d->services);
     }

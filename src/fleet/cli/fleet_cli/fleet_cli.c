@@ -54,6 +54,7 @@ static const struct flag FLAGS_DEPLOY[] = {
     FLAG_FORCE, FLAGS_IMAGE,
     {"no-watch", FLAG_SWITCH, NULL, "Return when the release receives all traffic; the cluster keeps monitoring it",
      AT(no_watch)},
+    {"watch", FLAG_SWITCH, NULL, "Wait until the release is stable, also with adaptive_rollout", AT(watch)},
     CLI_FLAG_YES, CLI_FLAG_DETACH, CLI_FLAGS_FLEET};
 static const struct flag FLAGS_ACTION[] = {CLI_FLAG_DETACH, FLAG_PROJECT, CLI_FLAGS_FLEET};
 static const struct flag FLAGS_CONFIRMED[] = {CLI_FLAG_DETACH, CLI_FLAG_YES, FLAG_PROJECT, CLI_FLAGS_FLEET};

@@ -36,6 +36,7 @@ struct fleet_cli_options {
     bool remove_orphans;
     bool volumes;
     bool detach;
+    bool watch;
     bool no_watch;
     bool no_tty;
     bool quiet; /* used with --json: a successful step prints nothing */

@@ -147,6 +147,15 @@ static bool has_pending_check(struct canary_analysis *canary, bool all_nodes_up)
     return is_pending;
 }
 
+/* A new kind of error in the logs may yet turn out to be frequent. The result of rollout.fail.query
+ * may lag behind the requests by an unknown time. */
+static bool is_step_conclusive(const struct canary_analysis *canary,
+                               const struct candidate_and_stable_counts *step)
+{
+    return canary_is_within_limits(&step->candidate, &step->stable, &canary->limit) &&
+           canary->log_errors.suspect_count == 0 && canary->query.text.len == 0;
+}
+
 /* Recomputes the verdict on the candidate. Returns whether the verdict has changed, or the check
  * that prevents one. */
 static bool update_canary_verdict(struct service_analysis_state *service)
@@ -156,9 +165,10 @@ static bool update_canary_verdict(struct service_analysis_state *service)
     if (was == ROLLOUT_FAIL || canary->step_ms == 0) {
         return false;
     }
-    const struct canary_error_and_slow_counts *direct = &canary->spans.step.candidate;
-    const struct canary_error_and_slow_counts *step =
-        direct->responses > canary->step.candidate.responses ? direct : &canary->step.candidate;
+    const struct candidate_and_stable_counts *direct = &canary->spans.step;
+    const struct candidate_and_stable_counts *counts =
+        direct->candidate.responses > canary->step.candidate.responses ? direct : &canary->step;
+    const struct canary_error_and_slow_counts *step = &counts->candidate;
     if (canary_analysis_has_failed(canary, &canary->step, &canary->all, &canary->baseline,
                                    &canary->reason)) {
         canary->verdict = ROLLOUT_FAIL;
@@ -172,7 +182,9 @@ static bool update_canary_verdict(struct service_analysis_state *service)
     canary->verdict = step->responses >= CANARY_MIN_RESPONSES ? ROLLOUT_PASS : ROLLOUT_TOO_FEW;
     CHECK_OK(buf_printf(&canary->reason, "%" PRIu64 " responses, %" PRIu64 " errors",
                         step->responses, step->errors));
-    return canary->verdict != was;
+    const bool was_conclusive = canary->is_conclusive;
+    canary->is_conclusive = is_step_conclusive(canary, counts);
+    return canary->verdict != was || canary->is_conclusive != was_conclusive;
 }
 
 void canary_analysis_get_verdict(struct service_analysis_state *service,
@@ -207,6 +219,7 @@ void canary_analysis_get_verdict(struct service_analysis_state *service,
     }
     ret_advice->verdict = canary->verdict;
     ret_advice->verdict_reason = buf_bytes(&canary->reason);
+    ret_advice->is_conclusive = canary->verdict == ROLLOUT_PASS && canary->is_conclusive;
     ret_advice->is_unmeasured = canary->all.candidate.responses == 0 && !canary->spans.has_counted;
     ret_advice->is_gateway_idle =
         canary->step.candidate.responses == 0 && canary->step.stable.responses == 0;

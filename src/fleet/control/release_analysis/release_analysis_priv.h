@@ -159,6 +159,7 @@ struct canary_analysis {
     struct canary_span_search spans;
     struct release_analysis_periodic_query query;
     enum rollout_canary_verdict verdict; /* once ROLLOUT_FAIL, the verdict never changes */
+    bool is_conclusive;                  /* valid if the verdict is ROLLOUT_PASS */
     struct buf reason;
     const char *unmeasured_check; /* the check that `reason` names as incomplete, or NULL */
 };

@@ -33,6 +33,11 @@ static double percent_of(uint64_t some, uint64_t all)
     return all > 0 ? 100.0 * (double)some / (double)all : 0;
 }
 
+static double allowed_share(double limit, double stable_percent)
+{
+    return 2 * stable_percent / 100 > limit ? 2 * stable_percent / 100 : limit;
+}
+
 /* True if, with 95% confidence, the rate of bad responses exceeds both `limit` and twice the stable
  * release's rate. Uses the score test, which needs no square root: the test rejects a rate exactly
  * when the lower end of Wilson's interval is above that rate (Wilson, "Probable inference ...",
@@ -40,7 +45,7 @@ static double percent_of(uint64_t some, uint64_t all)
 static bool is_significantly_above(uint64_t bad, uint64_t responses, double limit,
                                    double stable_percent)
 {
-    double share = 2 * stable_percent / 100 > limit ? 2 * stable_percent / 100 : limit;
+    double share = allowed_share(limit, stable_percent);
     double expected = (double)responses * share;
     double excess = (double)bad - expected;
     return bad >= CANARY_MIN_FAILURES && excess > 0 &&
@@ -72,6 +77,18 @@ bool canary_has_failed(const struct canary_error_and_slow_counts *canary,
     }
     CHECK(err == ERR_OK || err == ERR_FULL);
     return true;
+}
+
+bool canary_is_within_limits(const struct canary_error_and_slow_counts *canary,
+                             const struct canary_error_and_slow_counts *stable,
+                             const struct manifest_fail *limit)
+{
+    const double responses = (double)canary->responses;
+    const double errors = percent_of(stable->errors, stable->responses);
+    const double slow = percent_of(stable->slow, stable->responses);
+    return canary->responses >= CANARY_MIN_RESPONSES &&
+           (double)canary->errors <= responses * allowed_share(limit->errors / 1e3, errors) &&
+           (double)canary->slow <= responses * allowed_share(SLOW_SHARE, slow);
 }
 
 /* If both releases were equally prone to the error, each occurrence would hit the canary in

@@ -37,6 +37,12 @@ bool canary_has_failed(const struct canary_error_and_slow_counts *canary,
                        const struct canary_error_and_slow_counts *stable,
                        const struct manifest_fail *limit, struct buf *why);
 
+/* True if the canary has enough responses, and neither its errors nor its slow responses exceed the
+ * rates at which it would fail with more of them. */
+bool canary_is_within_limits(const struct canary_error_and_slow_counts *canary,
+                             const struct canary_error_and_slow_counts *stable,
+                             const struct manifest_fail *limit);
+
 /* Returns whether an error that the stable release never logged is evidence against the canary.
  * The error was logged `count` times in `chances` requests (or seconds), and never in the stable
  * release's `stable_chances`. Its rate must exceed the error limit, and the difference between the

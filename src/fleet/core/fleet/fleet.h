@@ -310,6 +310,8 @@ struct fleet_instance_report {
 #define FLEET_HAS_OWN_ZNODE "ZooKeeper clients can call the instance, because it registers itself"
 /* Begins the part of a release's `reason` that says that no request was analyzed. */
 #define FLEET_NOT_MEASURED "nothing was measured"
+/* Begins the `text` of an instance that has failed verify_route. */
+#define FLEET_NOT_VERIFIED "verify_route: "
 
 static inline bool fleet_awaits_callers(const struct fleet_instance_report *report)
 {

@@ -24,6 +24,11 @@ static const struct shape_item DEFAULT_STEPS[] = {
     {.name = {(const uint8_t *)"25% for 2m", 10}},
 };
 
+static const struct shape_item ADAPTIVE_STEPS[] = {
+    {.name = {(const uint8_t *)"10% for 20s", 11}},
+    {.name = {(const uint8_t *)"50% for 20s", 11}},
+};
+
 static struct manifest default_manifest(void)
 {
     const struct manifest_probe probe = {.every = CLK_S(10), .timeout = CLK_S(2), .fails = 3};
@@ -41,13 +46,13 @@ static struct manifest default_manifest(void)
                   .held = 1000},
         .rollout = {.steps = {DEFAULT_STEPS, 2},
                     .fail = {.errors = 10, .restarts = UINT32_MAX, .new_logs = true},
-                    .hold_max = CLK_S(600),
-                    .healthy = CLK_S(10),
+                    .hold_max = CLK_NEVER,
+                    .healthy = CLK_NEVER,
                     .deadline = CLK_S(600),
-                    .batch = 250,
                     .watch = CLK_S(600),
                     .warm = ALL,
                     .sticky = true,
+                    .verify_timeout = CLK_S(60),
                     .order = MANIFEST_ORDER_UNSET},
         .job = {.count = 1, .timeout = CLK_S(3600)},
         .container = {.healthcheck = true, .port_variables = true},
@@ -269,6 +274,25 @@ static const char *validate_manifest(const struct manifest *m)
     return fault != NULL ? fault : validate_canary_steps(&m->rollout.steps);
 }
 
+/* The adaptive defaults take about a minute from the first ready instance to all traffic. */
+static void fill_rollout_pace(struct manifest_rollout *rollout)
+{
+    const bool is_adaptive = rollout->adaptive;
+    if (is_adaptive && rollout->steps.at == DEFAULT_STEPS) {
+        rollout->steps.at = ADAPTIVE_STEPS;
+    }
+    if (rollout->hold_max == CLK_NEVER) {
+        rollout->hold_max =
+            is_adaptive && rollout->low_traffic == MANIFEST_PROMOTE ? 0 : CLK_S(600);
+    }
+    if (rollout->healthy == CLK_NEVER) {
+        rollout->healthy = CLK_S(is_adaptive ? 5 : 10);
+    }
+    if (rollout->batch == 0) {
+        rollout->batch = is_adaptive ? ALL / 2 : ALL / 4;
+    }
+}
+
 /* Fills in the defaults that depend on other fields. */
 static void fill_dependent_defaults(struct manifest *m)
 {
@@ -286,6 +310,7 @@ static void fill_dependent_defaults(struct manifest *m)
     if (m->site.given && m->rollout.steps.at == DEFAULT_STEPS) {
         m->rollout.steps.count = 0;
     }
+    fill_rollout_pace(&m->rollout);
     struct manifest_fail *fail = &m->rollout.fail;
     m->restart.covers_first_release =
         manifest_is_container(m) && m->restart.when != UINT8_MAX && fail->restarts != 0;

@@ -236,6 +236,12 @@ struct manifest_rollout {
     uint32_t warm;
     bool sticky;   /* a browser stays with one release during a rollout */
     uint8_t order; /* enum manifest_rollout_order */
+    /* A step ends when its result is clear, the defaults are shorter, and the CLI does not wait for
+     * `watch` (ADR 0180). */
+    bool adaptive;
+    /* a new release's instances are ready only once they serve the route's path without a 5xx */
+    bool verify;
+    clk_ns verify_timeout; /* the release fails if that request keeps failing for this long */
 };
 
 struct manifest_job {
@@ -416,6 +422,8 @@ struct manifest {
     struct bytes project;               /* empty if the service belongs to none */
     struct bytes short_name;            /* the name within the project; empty if it is `name` */
     struct shape_list external_volumes; /* volumes that do not belong to the project */
+    /* volumes that several instances may write to at the same time, without the project's name */
+    struct shape_list shareable_volumes;
     bool isolated; /* true if the project shares only what is offered (ADR 0177) */
     /* the end of `project`, if the CLI has derived the project from another one; otherwise empty */
     struct bytes environment;

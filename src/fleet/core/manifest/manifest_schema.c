@@ -340,6 +340,7 @@ static const struct shape_field ROLLOUT_FIELDS[] = {
     {FIELD(_rollout, warm, 9, SHARE), .most = 1000},
     {THIRD(_rollout, sticky, 10, FLAG)},
     {FOURTH(_rollout, order, 11, CHOICE), .names = ORDER_NAMES, .most = MANIFEST_ORDER_UNSET - 1},
+    {TIME(_rollout, verify_timeout, 12, 100), .level = LEVEL_FIFTH},
 };
 static const struct shape ROLLOUT = SHAPE_OF(ROLLOUT_FIELDS);
 
@@ -515,6 +516,13 @@ static const struct shape_field FIELDS[] = {
     {FIELD(, environment, 174, TEXT), .level = LEVEL_FIFTH, .fault = manifest_validate_name},
     {FIELD(, offer, 175, TEXTS), .level = LEVEL_FIFTH, .items = MANIFEST_ITEMS_MAX,
      .most = PATH_BYTES_MAX, .fault = manifest_validate_offer},
+    {FIELD(, shareable_volumes, 180, TEXTS), .level = LEVEL_FIFTH, .items = MANIFEST_VOLUMES_MAX,
+     .fault = manifest_validate_name},
+    /* Not below `rollout`, which scripts append to the files of `flotilla init`. */
+    {.name = "adaptive_rollout", .number = 181, .kind = SHAPE_FLAG, .level = LEVEL_FIFTH,
+     .at = offsetof(struct manifest, rollout.adaptive)},
+    {.name = "verify_route", .number = 182, .kind = SHAPE_FLAG, .level = LEVEL_FIFTH,
+     .at = offsetof(struct manifest, rollout.verify)},
     {FOURTH(, volume_group, 200, PART), .part = &VOLUME_GROUP,
      .given = offsetof(struct manifest, volume_group.given)},
     {THIRD(, timezone_rules, MANIFEST_RULES_FIELD, TEXT), .most = TIMEZONE_RULES_MAX,

@@ -88,10 +88,22 @@ bool manifest_is_volume_staged(const struct manifest *manifest, struct bytes nam
     return false;
 }
 
-static bool writes_to_volumes(const struct manifest *manifest)
+/* True if the entry `index` of `volumes` is the volume that the file calls `name`. */
+static bool is_volume_named(const struct manifest *m, uint32_t index, struct bytes name)
 {
-    for (uint32_t i = 0; i < manifest->volumes.count; i++) {
-        if (!manifest_volume_at(manifest, i).is_read_only) {
+    const struct bytes volume = manifest_volume_at(m, index).name;
+    return bytes_eq(volume, name) || bytes_eq(manifest_short_volume(m, volume), name);
+}
+
+/* True if the service writes to a volume that `shareable_volumes` does not list. */
+static bool writes_to_unshareable_volume(const struct manifest *m)
+{
+    for (uint32_t i = 0; i < m->volumes.count; i++) {
+        bool is_safe = manifest_volume_at(m, i).is_read_only;
+        for (uint32_t k = 0; k < m->shareable_volumes.count; k++) {
+            is_safe = is_safe || is_volume_named(m, i, m->shareable_volumes.at[k].name);
+        }
+        if (!is_safe) {
             return true;
         }
     }
@@ -105,13 +117,13 @@ bool manifest_stops_first(const struct manifest *manifest)
         return true;
     }
     return manifest->rollout.order == MANIFEST_ORDER_UNSET
-               ? manifest->exclusive || writes_to_volumes(manifest)
+               ? manifest->exclusive || writes_to_unshareable_volume(manifest)
                : manifest->rollout.order != MANIFEST_START_FIRST;
 }
 
 bool manifest_is_sole_writer(const struct manifest *manifest)
 {
-    return writes_to_volumes(manifest) && manifest_stops_first(manifest) &&
+    return writes_to_unshareable_volume(manifest) && manifest_stops_first(manifest) &&
            (manifest->sidecar_of.len == 0 || manifest->rollout.order != MANIFEST_START_FIRST) &&
            manifest->scale.max <= 1;
 }
@@ -225,6 +237,18 @@ static bool seeds_only_own_volumes(const struct manifest *m)
     return found;
 }
 
+static bool shares_only_own_volumes(const struct manifest *m)
+{
+    bool found = true;
+    for (uint32_t i = 0; i < m->shareable_volumes.count && found; i++) {
+        found = false;
+        for (uint32_t k = 0; k < m->volumes.count; k++) {
+            found = found || is_volume_named(m, k, m->shareable_volumes.at[i].name);
+        }
+    }
+    return found;
+}
+
 static const char *validate_volume_entry(const struct manifest *m, uint32_t index)
 {
     const struct manifest_volume volume = manifest_volume_at(m, index);
@@ -251,7 +275,11 @@ const char *manifest_validate_volumes(const struct manifest *m)
         return "\"seed\" must map names from \"volumes\" to directories, as in seed: {data: "
                "./data}";
     }
-    if (writes_to_volumes(m) && m->scale.max > 1 && m->rollout.order == MANIFEST_ORDER_UNSET) {
+    if (!shares_only_own_volumes(m)) {
+        return "\"shareable_volumes\" must list names from \"volumes\"";
+    }
+    if (writes_to_unshareable_volume(m) && m->scale.max > 1 &&
+        m->rollout.order == MANIFEST_ORDER_UNSET) {
         return "a service with volumes has one instance: scale.min and scale.max must be at most 1";
     }
     if (m->volumes.count > 0 && m->job.each_node) {

@@ -10,7 +10,7 @@ core_sources += files(
   'rollout_release.c',
   'rollout_capacity.c',
   'rollout_reconcile.c',
-  'rollout_sidecar.c',
+  'rollout_sidecar.c', 'rollout_step.c',
   'rollout_volume.c',
   'rollout_evaluation.c',
 )

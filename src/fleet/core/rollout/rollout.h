@@ -31,6 +31,8 @@ struct rollout_analysis_result {
      * reports. */
     enum rollout_canary_verdict verdict;
     struct bytes verdict_reason; /* for ROLLOUT_NO_DATA: empty, or what cannot be measured */
+    /* true if the verdict is ROLLOUT_PASS, and nothing hints at a failure that needs more time */
+    bool is_conclusive;
     /* true if neither a gateway nor a span has shown a response of the candidate so far */
     bool is_unmeasured;
     /* true if the gateways have sent no request to either release during the current step */

@@ -60,7 +60,9 @@ static struct bytes find_instance_failure(struct rollout_service_evaluation *eva
         if (lifecycle_has_completed(&instance->report)) {
             continue;
         }
-        if (rollout_has_ended(instance) && rollout_exited_by_own_fault(instance)) {
+        if ((rollout_has_ended(instance) && rollout_exited_by_own_fault(instance)) ||
+            (instance->report.state == FLEET_STARTING &&
+             bytes_has_prefix(instance->report.text, BYTES_LITERAL(FLEET_NOT_VERIFIED)))) {
             return rollout_describe_instance(eval, instance);
         }
         uint64_t own = max_u64(instance->report.restarts, rollout_exited_by_own_fault(instance));

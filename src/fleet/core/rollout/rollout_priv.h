@@ -401,4 +401,11 @@ void rollout_advance_releases(struct rollout_service_evaluation *eval);
 void rollout_schedule_job_run(struct rollout_service_evaluation *eval);
 void rollout_advance_job_runs(struct rollout_service_evaluation *eval);
 
+/* ---- rollout_step.c -------------------------------------------------------------------------- */
+
+/* True if clients list the service, and their lists contain none of the serving canaries. */
+bool rollout_are_canaries_withheld(const struct rollout_service_evaluation *eval);
+/* Returns how the running canary step, whose time is `hold`, has ended; NULL while it continues. */
+const char *rollout_judge_step(struct rollout_service_evaluation *eval, clk_ns hold);
+
 #endif

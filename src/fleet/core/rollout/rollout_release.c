@@ -499,21 +499,6 @@ static void advance_placing_phase(struct rollout_service_evaluation *eval,
     }
 }
 
-/* True if clients list the service, and their lists contain none of the serving canaries. */
-static bool are_canaries_withheld(const struct rollout_service_evaluation *eval)
-{
-    bool has_canary = false;
-    for (const struct rollout_instance *it = eval->instances; it != NULL; it = it->next) {
-        if (it->release == eval->candidate && rollout_is_serving(it)) {
-            if (!bytes_eq_str(it->report.text, ROLLOUT_WITHHELD)) {
-                return false;
-            }
-            has_canary = true;
-        }
-    }
-    return has_canary;
-}
-
 /* Ends the reason of a canary step with a note if direct callers do not reach the canaries, or give
  * them more than the step's share. */
 static struct bytes add_note_on_direct_calls(struct rollout_service_evaluation *eval,
@@ -535,7 +520,7 @@ static struct bytes add_note_on_direct_calls(struct rollout_service_evaluation *
                                 "%u%% of their calls (%u of %u instances), because it registers "
                                 "its own znode",
                                 BYTES_PRINT(reason), (share + 5) / 10, canaries, canaries + others);
-    } else if (are_canaries_withheld(eval)) {
+    } else if (rollout_are_canaries_withheld(eval)) {
         reason = ROLLOUT_FORMAT(eval,
                                 "%.*s" DIRECT_CALLERS "do not reach the canary; a step of at "
                                 "least %u%% would include them",
@@ -567,14 +552,6 @@ static void update_notes_of_candidate(struct rollout_service_evaluation *eval)
     row->reason = reason;
 }
 
-/* True if a longer step would bring the canary no requests. A new leader counts requests from zero,
- * so it watches the gateways for a whole step first. */
-static bool is_canary_unreachable(struct rollout_service_evaluation *eval, clk_ns hold)
-{
-    return eval->analysis.is_gateway_idle && are_canaries_withheld(eval) &&
-           rollout_is_due_else_schedule(eval, eval->round->input->led_ms + rollout_ns_to_ms(hold));
-}
-
 static void advance_canary_step(struct rollout_service_evaluation *eval,
                                 const struct rollout_instance_group *group)
 {
@@ -590,19 +567,11 @@ static void advance_canary_step(struct rollout_service_evaluation *eval,
             deployment->step_ms = eval->now_ms;
             deployment->progress_ms = eval->now_ms;
         }
-    } else if (!rollout_is_due_else_schedule(eval,
-                                             deployment->step_ms + rollout_ns_to_ms(step.hold)) ||
-               group->settled == 0 || eval->analysis.verdict == ROLLOUT_NO_DATA) {
-        return;
-    } else if (!rollout_has_low_traffic(eval)) {
-        begin_canary_step(eval, deployment->step + 1, "the previous step passed");
-    } else if (manifest->rollout.low_traffic == MANIFEST_PROMOTE &&
-               is_canary_unreachable(eval, step.hold)) {
-        begin_canary_step(eval, deployment->step + 1, "no caller could reach the previous step");
-    } else if (manifest->rollout.low_traffic == MANIFEST_PROMOTE &&
-               rollout_has_step_reached_max_duration(eval)) {
-        begin_canary_step(eval, deployment->step + 1,
-                          "the previous step had too few requests, but no failures");
+    } else if (group->settled > 0) {
+        const char *result = rollout_judge_step(eval, step.hold);
+        if (result != NULL) {
+            begin_canary_step(eval, deployment->step + 1, result);
+        }
     }
 }
 

@@ -15,7 +15,7 @@ static const char *const MESSAGES[][2] = {
     {"a probe with get", "a get probe needs a port, which a job or a service with \"listen: none\" does not have"},
     {"scale.max is below", "scale.max must not be less than scale.min (default 1)"},
     {"an exclusive service", "scale.max must be 1 for an exclusive service"},
-    {"a service with volumes has one", "a service with volumes has one instance: if several can share the volumes, set \"rollout.order\" too"},
+    {"a service with volumes has one", "a service with volumes has one instance: if several can share the volumes, list them in \"shareable_volumes\" or set \"rollout.order\""},
     {"scale.on.query goes", "scale.on.query and scale.on.each (the target value per instance) must be set together"},
     {"with listen: none there", "a service with \"listen: none\" cannot scale on requests: use scale.on.cpu, queue or query"},
     {"with listen: none and", "a service with \"listen: none\" needs scale.on.queue or scale.on.query to scale up from zero"},
