@@ -9,8 +9,10 @@ dir: .
 gitignore: true
 include: [.flotilla]
 ignore: [.env, '.env.*', '*.sqlite3', '*.sqlite3-*'{{ignore}}]
-{{?volume}}# The SQLite database and uploaded files. A volume ties the service to one instance on one node.
+{{?volume}}# The SQLite database and uploaded files. A volume ties the service to one node.
 volumes: ['{{volume}}:.flotilla/data']
+{{?volume}}# Without SQLite, the old and the new release can share the volume, so an update has no pause.
+{{if_sqlite}}shareable_volumes: [{{volume}}]
 generate_secrets: [{{secret}}]
 private_tmp: true
 env:
@@ -22,3 +24,5 @@ env:
   SECRET_KEY: secret:{{secret}}
   # The hosts of "route", separated by commas.
   ALLOWED_HOSTS: '{{allowed_hosts}}'
+{{?uploads}}  # Anyone can read the files at MEDIA_URL, unless urls.py has a view for them. Remove this if they are private.
+{{?uploads}}  SERVE_MEDIA: '1'

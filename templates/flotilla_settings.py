@@ -41,6 +41,11 @@ if volume.exists():
     if root in pathlib.Path(getattr(project, "MEDIA_ROOT", ""), "file").resolve().parents:
         MEDIA_ROOT = volume / "media"
 
+# Without DEBUG, Django does not serve uploads. Those that are part of the project stay in its own MEDIA_ROOT.
+if os.environ.get("SERVE_MEDIA") == "1" and getattr(project, "MEDIA_ROOT", ""):
+    media_roots = [pathlib.Path(globals()["MEDIA_ROOT"]).resolve(), pathlib.Path(project.MEDIA_ROOT).resolve()]
+    MIDDLEWARE.append(f"{__name__}.media_middleware")
+
 # Without DEBUG, Django would report errors only by email.
 if not getattr(project, "LOGGING", None):
     LOGGING = {"version": 1, "disable_existing_loggers": False,
@@ -60,5 +65,32 @@ def gateway_middleware(get_response):
             return HttpResponse("<!doctype html><title>It works</title><h1>It works</h1>"
                                 "<p>This Django project is running. To replace this page, add a view for / to urls.py.")
         return response
+
+    return middleware
+
+
+def media_middleware(get_response):
+    """Serves the files at MEDIA_URL, unless the project has a view for them, which may check permissions."""
+    from django.conf import settings
+    from django.urls import is_valid_path
+    from django.views.static import serve
+
+    def has_own_view(path, name):
+        own, catch_all = is_valid_path(path), is_valid_path(f"/flotilla-unknown/{name}")
+        return own and not (catch_all and catch_all.route == own.route)
+
+    def middleware(request):
+        name = request.path.removeprefix(settings.MEDIA_URL)
+        is_media = settings.MEDIA_URL != "/" and name != request.path and request.method in ("GET", "HEAD")
+        is_private = any(part[:1] in ("", ".") for part in name.split("/")) or (
+            name.startswith("documents/") and "wagtail.documents" in INSTALLED_APPS)
+        if is_media and not is_private and not has_own_view(request.path_info, name):
+            for directory in media_roots:
+                if not root.is_relative_to(directory) and os.path.isfile(directory / name):
+                    response = serve(request, name, directory)
+                    if response.get("Content-Type") != "application/pdf":
+                        response["Content-Security-Policy"] = "sandbox"  # An uploaded page must not run scripts.
+                    return response
+        return get_response(request)
 
     return middleware

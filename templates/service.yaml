@@ -9,6 +9,10 @@ route: {{route}}
 {{?route}}# Calls from other services are balanced for each request. For gRPC, write h2.
 {{?route}}protocol: http
 {{?worker}}listen: none
+# Canary steps end as soon as their result is clear. The cluster keeps monitoring after flotilla deploy has returned.
+adaptive_rollout: true
+{{?route}}# A release fails if its route responds with a 5xx.
+{{?route}}verify_route: true
 
 # health: /healthz
 {{?stateless}}# scale: 2

@@ -97,8 +97,10 @@ def a_django_project_gets_a_driver_and_settings_once() -> None:
     project = Project()
     (project.root / "manage.py").write_text('os.environ.setdefault("DJANGO_SETTINGS_MODULE", "site.settings")\n')
     project.run("init")
+    check("# shareable_volumes" in project.file.read_text(), "a volume with SQLite is shared")
     project.run("add", "postgres")
     project.run("add", "postgres", "second")
+    check("  shareable_volumes" in project.file.read_text(), project.file.read_text())
     check(project.file.read_text().count(" psycopg2-binary") == 1, project.file.read_text())
     check((project.root / ".flotilla/flotilla_settings.py").read_text().count("urlsplit") == 1, "the settings do not read the URL once")
 

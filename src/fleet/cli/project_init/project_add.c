@@ -245,6 +245,25 @@ static enum err add_python_driver(struct addition *a)
     return buf_append(&a->text, rest);
 }
 
+/* Enables the key that `flotilla init` writes as a comment while Django has a SQLite database. With
+ * several services, the comment may belong to one that keeps that database. */
+static void share_uploads_volume(struct addition *a)
+{
+    static const char COMMENT[] = "# shareable_volumes: [";
+    uint8_t *at = memmem(a->text.data, a->text.len, COMMENT, strlen(COMMENT));
+    bool is_replaced = a->kind->python_driver != NULL;
+    for (size_t i = 0; i < a->before.count; i++) {
+        const struct manifest *m = &a->before.at[i].manifest;
+        is_replaced = is_replaced && (find_variable(m, "PROJECT_SETTINGS_MODULE").len == 0 ||
+                                      (a->is_user[i] && find_variable(m, "DATABASE_URL").len == 0));
+    }
+    for (; at != NULL && is_replaced;
+         at = memmem(a->text.data, a->text.len, COMMENT, strlen(COMMENT))) {
+        a->text.len -= strlen("# ");
+        memmove(at, at + strlen("# "), a->text.len - (size_t)(at - a->text.data));
+    }
+}
+
 static enum err edit_text(struct addition *a, struct err_note *note)
 {
     struct doc_services after;
@@ -257,6 +276,7 @@ static enum err edit_text(struct addition *a, struct err_note *note)
         }
     }
     TRY(add_python_driver(a));
+    share_uploads_volume(a);
     TRY(project_edit_append_services(&a->text, buf_bytes(&a->entries)));
     TRY(doc_services(buf_bytes(&a->text), &a->arena, &after, note));
     return find_service_index(&after, bytes_of_str(a->project.name)) >= a->before.count

@@ -131,13 +131,15 @@ const struct project_kind *project_detect_django(struct detected_project *p)
     project_set_quoted(p, "settings", "%s", settings);
     project_set(p, "secret", "%s/secret-key", p->name);
     const bool has_uploads = settings_have(p, root, settings, "MEDIA_ROOT");
-    if (has_uploads || settings_have(p, root, settings, "sqlite") ||
-        !settings_have(p, root, settings, "DATABASES")) {
+    const bool has_sqlite = settings_have(p, root, settings, "sqlite") ||
+                            !settings_have(p, root, settings, "DATABASES");
+    project_set(p, "if_sqlite", "%s", has_sqlite ? "# " : "");
+    if (has_uploads || has_sqlite) {
         project_set(p, "volume", "%.*s-data", MANIFEST_NAME_MAX - (int)strlen("-data"), p->name);
     }
     if (has_uploads) {
-        p->next_step = "Django does not serve MEDIA_URL in production: add a view for the uploaded "
-                       "files that may be public";
+        project_set(p, "uploads", "yes");
+        p->next_step = "If uploaded files are private, remove SERVE_MEDIA from flotilla.yaml";
     }
     ignore_virtual_environment(p);
     return &DJANGO;
