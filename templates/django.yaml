@@ -1,13 +1,8 @@
-# Collects the packages for each of these Python versions. You can remove those that no node has.
-prepare: python3 .flotilla/prepare.py 3.11 3.12 3.13 --with django gunicorn whitenoise
-release: python3 {{manage}} migrate --no-input
-run: >-
-  python3 {{manage}} collectstatic --no-input --verbosity 0 &&
-  python3 -m gunicorn {{wsgi}} --bind $HOST:$PORT --preload --workers 2 --threads 4 --keep-alive 75
+run: {{command|yaml}}
 # This directory is uploaded. Instances run in a read-only copy.
-dir: .
+dir: {{upload}}
 gitignore: true
-include: [.flotilla]
+include: [{{include|list}}]
 ignore: [.env, '.env.*', '*.sqlite3', '*.sqlite3-*'{{ignore}}]
 {{?volume}}# The SQLite database and uploaded files. A volume ties the service to one node.
 volumes: ['{{volume}}:.flotilla/data']
@@ -20,9 +15,10 @@ env:
   PYTHONUNBUFFERED: '1'
   # Production settings, which extend your own.
   DJANGO_SETTINGS_MODULE: flotilla_settings
-  PROJECT_SETTINGS_MODULE: {{settings}}
+  PROJECT_SETTINGS_MODULE: {{django|yaml}}
   SECRET_KEY: secret:{{secret}}
   # The hosts of "route", separated by commas.
   ALLOWED_HOSTS: '{{allowed_hosts}}'
 {{?uploads}}  # Anyone can read the files at MEDIA_URL, unless urls.py has a view for them. Remove this if they are private.
 {{?uploads}}  SERVE_MEDIA: '1'
+  {{*env}}

@@ -1,5 +1,5 @@
-# Sets up an instance's shell: the release's own Node.js, the commands of its packages, and gateway.cjs.
-PATH="$PWD/.flotilla/build/node-$(uname -m):$PWD/node_modules/.bin:$PATH"
+# Sets up an instance's shell: the release's own Node.js, the commands of its packages and workspace, and gateway.cjs.
+PATH="$PWD/.flotilla/build/node-$(uname -m):$PWD/node_modules/.bin:$PWD/../node_modules/.bin:$PWD/../../node_modules/.bin:$PATH"
 export NODE_OPTIONS="--require \"$PWD/.flotilla/gateway.cjs\" ${NODE_OPTIONS:-}"
 if ! command -v node >/dev/null; then
     echo "Node.js is not installed on this node. Install the package nodejs." >&2

@@ -1,12 +1,10 @@
-# Builds the package for the nodes' architectures.
-prepare: go run .flotilla/prepare.go {{package}}
-run: .flotilla/build/server-$(uname -m)
+run: {{command|yaml}}
 # This directory is uploaded. Instances run in a read-only copy.
-dir: .
+dir: {{upload}}
 gitignore: true
-include: [.flotilla]
-ignore: [.env, '.env.*']
-private_paths: {{private_paths}}
+include: [{{include|list}}]
+ignore: [.env, '.env.*'{{ignore}}]
 private_tmp: true
 env:
   GIN_MODE: release
+  {{*env}}

@@ -1,14 +1,11 @@
-prepare:
-  - {{install}}
-  - {{build}}
-  - node .flotilla/prepare.cjs
-run: {{run}}
+run: {{command|yaml}}
 # This directory is uploaded. Instances run in a read-only copy.
-dir: .
+dir: {{upload}}
 gitignore: true
 # Add any other directory that your build writes.
-include: {{include}}
+include: [{{include|list}}]
 ignore: [.env, '.env.*', .npmrc, node_modules/.cache]
 private_tmp: true
 env:
   NODE_ENV: production
+  {{*env}}

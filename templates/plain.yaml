@@ -1,11 +1,11 @@
 {{?unknown}}# Replace this with the command that starts your service.
-{{?route}}# The service must listen on $HOST:$PORT.
-run: {{run}}
-prepare: {{prepare}}
+{{?listens}}# The service must listen on $HOST:$PORT.
+run: {{command|yaml}}
 # This directory is uploaded. Instances run in a read-only copy.
-dir: .
+dir: {{upload}}
 gitignore: true
-include: {{include}}
+include: [{{include|list}}]
 ignore: [.env, '.env.*'{{ignore}}]
 private_tmp: true
-# env: {LOG_LEVEL: info}
+{{?env}}env:
+  {{*env}}

@@ -62,7 +62,16 @@ function warnOfAddons(app, machine) {
   if (addon) console.warn(`Warning: ${addon} was installed for ${os.machine()}, and may not load on ${machine}. If the service needs it, use a Dockerfile.`);
 }
 
+function warnOfVersion() {
+  const wanted = fs.existsSync('package.json') && /"engines"[^}]*"node"\s*:\s*"([^"]*)"/.exec(fs.readFileSync('package.json', 'utf8'))?.[1];
+  const majors = (wanted || '').split('||').map((range) => Number(/^[\s>=~^v]*(\d+)/.exec(range)?.[1] ?? 0));
+  if (Math.min(...majors) > Number.parseInt(process.versions.node, 10)) {
+    console.warn(`Warning: package.json requires Node.js ${wanted}, but the release gets this machine's ${process.version}. Deploy with a newer Node.js.`);
+  }
+}
+
 async function main() {
+  warnOfVersion();
   const app = process.argv.includes('--next') ? `${BUILD}/app` : '.';
   fs.rmSync(BUILD, { recursive: true, force: true });
   if (app !== '.') assembleNext(app);

@@ -77,9 +77,21 @@ def enter_environment() -> None:
             os.execv(python, [python, *sys.argv])
 
 
+def find_uv_lock() -> pathlib.Path | None:
+    """Returns the project's lock file, or that of the workspace that the project is a member of."""
+    here = pathlib.Path.cwd()
+    for directory in [here, *here.parents]:
+        if (directory / "uv.lock").exists():
+            member = f'= "{here.relative_to(directory)}"'
+            return directory / "uv.lock" if directory == here or member in (directory / "uv.lock").read_text("utf-8") else None
+    return None
+
+
 def find_requirements(uv: str) -> pathlib.Path:
-    if os.path.exists("uv.lock"):
+    if lock := find_uv_lock():
         text = output_of(uv, "export", "--frozen", "--no-dev", "--no-emit-project", "--no-editable", "--no-header")
+        # The paths of a workspace's other members start at the lock file.
+        text = re.sub(r"^\.[^\s;]*", lambda path: (lock.parent / path[0]).resolve().as_uri(), text, flags=re.M)
     elif os.path.exists("poetry.lock") or (not os.path.exists("requirements.txt") and "[tool.poetry.dependencies]" in read_pyproject()):
         output_of(uv, "tool", "run", "--with", "poetry-plugin-export", "poetry", "export", "--without-hashes",
                   "--output", BUILD / "requirements.txt")
@@ -111,6 +123,20 @@ def install(uv: str, requirements: list[object], version: str, machine: str) -> 
     if done.returncode != 0:
         shutil.rmtree(target, ignore_errors=True)
     return done.stderr if done.returncode != 0 else ""
+
+
+def write_programs() -> None:
+    """Writes the packages' programs for python.sh. The installed ones name this machine's interpreter."""
+    programs = {"python": '#!/bin/sh\nexec python3 "$@"\n'}
+    for package in importlib.metadata.distributions(path=[str(min(VENDOR.iterdir()))]):
+        for entry in package.entry_points:
+            if entry.group == "console_scripts" and re.fullmatch(r"\w[\w.-]*", entry.name):
+                module, _, function = entry.value.split("[")[0].replace(" ", "").partition(":")
+                programs[entry.name] = f"#!/usr/bin/env python3\nimport importlib, sys\nsys.exit(importlib.import_module({module!r}).{function}())\n"
+    (BUILD / "bin").mkdir()
+    for name, text in programs.items():
+        (BUILD / "bin" / name).write_text(text)
+        (BUILD / "bin" / name).chmod(0o755)
 
 
 def is_same_tree(one: pathlib.Path, other: pathlib.Path) -> bool:
@@ -169,6 +195,7 @@ def main() -> None:
         missing = [version for version in options.versions if errors[version]]
         if missing:
             incomplete.append((machine, usable[0], ", ".join(missing), errors[missing[0]].strip()))
+    write_programs()
     link_duplicates()
     for machine, version, missing, error in incomplete:
         if bundle_python(uv, version, machine):

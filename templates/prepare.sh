@@ -1,8 +1,11 @@
 #!/bin/sh
-# prepare.sh JAR_DIRECTORY CLASS_DIRECTORY: copies the newest executable JAR into .flotilla/build. Run by flotilla deploy.
+# prepare.sh JAR_DIRECTORY CLASS_DIRECTORY [DIRECTORY]: copies the newest executable JAR into DIRECTORY, by default
+# .flotilla/build. Run by flotilla deploy.
 # If the project needs a newer Java than the 17 of Debian 12, the release also gets a runtime from this machine's JDK.
 set -eu
-build=.flotilla/build
+build=${3:-.flotilla/build}
+module=${1%target}
+resources=${module%build/libs}src/main/resources
 jar=
 for file in "$1"/*.jar "$1"/*.war; do
     if grep -qs org/springframework/boot/loader "$file" && { [ -z "$jar" ] || [ "$file" -nt "$jar" ]; }; then
@@ -13,25 +16,25 @@ if [ -z "$jar" ]; then
     echo "There is no executable JAR in $1. Add Spring Boot's plugin to the build, or correct \"prepare\" in flotilla.yaml." >&2
     exit 1
 fi
-git ls-files --others --ignored --exclude-standard src/main/resources 2>/dev/null | grep -v '^src/main/resources/static/' |
+git ls-files --others --ignored --exclude-standard "$resources" 2>/dev/null | grep -v "^$resources/static/" |
     grep -E '\.(properties|ya?ml|env|key|pem|p12|pfx|jks)$|secret|credential' | while read -r file; do
-    if grep -qF "classes/${file#src/main/resources/}" "$jar"; then
+    if grep -qF "classes/${file#"$resources"/}" "$jar"; then
         echo "$jar contains $file, which git ignores and which may hold secrets." >&2
         echo "Move the file to config/, where Spring Boot finds local settings, and run your build's clean task." >&2
         echo "Pass secrets to the service with flotilla secret set." >&2
         exit 1
     fi
 done
-rm -rf $build
-mkdir -p $build
-cp "$jar" $build/app.jar
-cp .flotilla/java.sh $build
+rm -rf "$build"
+mkdir -p "$build"
+cp "$jar" "$build/app.jar"
+cp .flotilla/java.sh "$build"
 
 # Byte 7 of a class file is the Java version plus 44.
 class=$(find "$2" -name '*.class' -print -quit 2>/dev/null || true)
 version=17
 [ -z "$class" ] || version=$(($(od -An -j7 -N1 -tu1 "$class") - 44))
-echo $version >$build/java-version
+echo $version >"$build/java-version"
 [ $version -gt 17 ] || exit 0
 
 bin=${JAVA_HOME:+$JAVA_HOME/bin/}
@@ -42,7 +45,7 @@ case " ${FLOTILLA_ARCHITECTURES:-$(uname -m)} " in
     local_version=$("${bin}java" -fullversion 2>&1 | sed -n 's/.* full version "\([0-9]*\).*/\1/p')
     if [ "${local_version:-0}" -lt $version ]; then
         echo "${bin}java is older than Java $version. To include a runtime, set JAVA_HOME to the JDK that builds the project." >&2
-    elif "${bin}jlink" --add-modules "$modules" --no-header-files --no-man-pages --output $build/vendor; then
+    elif "${bin}jlink" --add-modules "$modules" --no-header-files --no-man-pages --output "$build/vendor"; then
         echo "The project needs Java $version, so the release includes a Java runtime."
         exit 0
     fi

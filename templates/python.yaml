@@ -1,14 +1,13 @@
-# Collects the packages for each of these Python versions. You can remove those that no node has.
-prepare: python3 .flotilla/prepare.py 3.11 3.12 3.13{{with}}
-# The service must listen on $HOST:$PORT.
-run: {{run}}
+{{?listens}}# The service must listen on $HOST:$PORT.
+run: {{command|yaml}}
 # This directory is uploaded. Instances run in a read-only copy.
-dir: .
+dir: {{upload}}
 gitignore: true
-include: [.flotilla]
+include: [{{include|list}}]
 ignore: [.env, '.env.*'{{ignore}}]
 private_tmp: true
 env:
   PYTHONPATH: .flotilla
   PYTHONUNBUFFERED: '1'
-  ASGI_APPLICATION: {{application}}
+  ASGI_APPLICATION: {{application|yaml}}
+  {{*env}}

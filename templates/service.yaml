@@ -1,18 +1,26 @@
-# Flotilla service file. For all keys, run: flotilla help service-file
-name: {{name}}
-# Other projects can use only what "offer" lists. For a separate copy: flotilla deploy --env staging
-project: {{name}}
-isolated: true
-{{body}}
+# {{prepare_note}}
+prepare: *{{alias}}
+prepare:{{anchor}}
+  - {{*prepare|yaml}}
+release: {{release|yaml}}
+{{*body}}
+writable: [{{writable|list}}]
+generate_secrets: [{{secrets|list}}]
+needs: [{{needs|list}}]
+after: [{{after|list}}]
 {{?route}}# The requests that the gateway sends to the service.
-route: {{route}}
-{{?route}}# Calls from other services are balanced for each request. For gRPC, write h2.
-{{?route}}protocol: http
+route: {{route|yaml}}
+private_paths: [{{private_paths|list}}]
+{{?protocol}}# Calls from other services are balanced for each request. For gRPC, write h2.
+protocol: {{protocol}}
 {{?worker}}listen: none
+health: {{health}}
+{{?grpc_health}}health: {ready: {grpc: true}}
+metrics: {{metrics}}
 # Canary steps end as soon as their result is clear. The cluster keeps monitoring after flotilla deploy has returned.
 adaptive_rollout: true
 {{?route}}# A release fails if its route responds with a 5xx.
 {{?route}}verify_route: true
 
-# health: /healthz
-{{?stateless}}# scale: 2
+{{?suggests_health}}# health: /healthz
+{{?suggests_scale}}# scale: 2

@@ -1,18 +1,16 @@
-prepare:
-  - {{build}}
-  - sh .flotilla/prepare.sh {{jars}}
 run: >-
   sh java.sh -Dserver.address=$HOST -Dserver.port=$PORT
 {{?management_port}}  -Dmanagement.server.address=$HOST -Dmanagement.server.port=$PORT_MANAGEMENT
-  -jar app.jar
+  {{*flags}}
+  -jar app.jar{{arguments}}
 {{?management_port}}# Actuator gets a port of its own, to which no route leads.
 {{?management_port}}ports: [management]
 # Only the JAR is uploaded. Instances run in a read-only copy.
-dir: .flotilla/build
-private_paths: {{private_paths}}
+dir: {{upload}}
 private_tmp: true
 env:
   # Trust the gateway's forwarding headers.
   SERVER_FORWARDHEADERSSTRATEGY: native
   SERVER_TOMCAT_REMOTEIP_INTERNALPROXIES: .*
   SERVER_TOMCAT_REMOTEIP_REMOTEIPHEADER: X-Real-IP
+  {{*env}}

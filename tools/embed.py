@@ -70,7 +70,7 @@ def embed_installer(root: pathlib.Path) -> tuple[str, list[pathlib.Path]]:
 
 def embed_templates(root: pathlib.Path) -> tuple[str, list[pathlib.Path]]:
     """Returns the C source and its dependencies."""
-    files = sorted(filter(pathlib.Path.is_file, (root / "templates").iterdir()))
+    files = sorted(path for path in (root / "templates").iterdir() if path.is_file() and path.name != "README.md")
     arrays = [array(f"content_{number}", path.read_bytes()) for number, path in enumerate(files)]
     rows = [f'{{"{path.name}", {{content_{number}, {path.stat().st_size}}}}},\n' for number, path in enumerate(files)]
     table = f"const struct project_template PROJECT_TEMPLATES[] = {{\n{''.join(rows)}}};\nconst size_t PROJECT_TEMPLATE_COUNT = {len(rows)};\n"

@@ -11,6 +11,7 @@ import tempfile
 import threading
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / "lib"))
+import limits  # noqa: E402
 from rig import check, run_cases  # noqa: E402
 
 PROGRAM = pathlib.Path(sys.argv[1]).resolve()
@@ -55,6 +56,22 @@ def project(files: dict[str, str | bytes], name: str = "shop") -> pathlib.Path:
     return directory
 
 
+def directory_with_program(name: str) -> str:
+    directory = project({name: ""})
+    (directory / name).chmod(0o755)
+    return str(directory)
+
+
+def package(*dependencies: str, name: str = "a", **scripts: str) -> str:
+    return json.dumps({"name": name, "scripts": scripts, "dependencies": dict.fromkeys(dependencies, "*")})
+
+
+def pom(*dependencies: str, modules: tuple[str, ...] = ()) -> str:
+    return ("<project><parent><groupId>org.springframework.boot</groupId></parent><artifactId>a</artifactId>"
+            f"<!-- <modules><module>old</module></modules> --><modules>{''.join(f'<module>{name}</module>' for name in modules)}</modules>"
+            f"<dependencies>{''.join(f'<dependency><artifactId>{name}</artifactId></dependency>' for name in dependencies)}</dependencies></project>")
+
+
 def effective(directory: pathlib.Path) -> dict:
     return json.loads(run(directory, "deploy", "--check", "--json").stdout)
 
@@ -82,7 +99,15 @@ def init_detects_each_kind_of_project() -> None:
         ({"go.mod": "module x", "package.json": START}, ".flotilla/build/server-$(uname -m)", "Go"),
         ({"Cargo.toml": '[package]\nname = "till" # x\n[lib]\nname = "other"'}, "target/release/till", "Rust"),
         ({"Cargo.toml": "[package]\nname='till'\n[[bin]]\nname='tilld'"}, "target/release/tilld", "Rust"),
-        ({"Procfile": "# web: no\nworker: w\nweb: say 'a: b' #c", "package.json": START}, "say 'a: b' #c", "Procfile"),
+        ({"Procfile": "# web: no\nweb: say 'a: b' #c", "package.json": START}, NODE + "say 'a: b' #c", "Procfile"),
+        ({"package.json": package(start="nest start", build="nest build")}, NODE + "node dist/main", "Node.js"),
+        ({"package.json": package(start="npm run build && npm run go", go="tsx watch a.ts", build="x")}, NODE + "tsx a.ts", "Node.js"),
+        ({"package.json": package(start="next dev", build="next build")}, NODE + "HOSTNAME=$HOST node server.js", "for development"),
+        ({"package.json": package("nuxt", build="nuxt build")}, NODE + "node .output/server/index.mjs", "Nuxt"),
+        ({"package.json": package(build="vite build"), "svelte.config.js": "'@sveltejs/adapter-node'"}, NODE + "node build/index.js", "SvelteKit"),
+        ({"shop/__init__.py": "def create_app():\n    app = Flask(__name__)"},
+         'python3 -m gunicorn "shop:create_app()" --bind $HOST:$PORT --preload', "shop/__init__.py"),
+        ({"go.mod": "", "a.go": 'func main() { flag.Int("port", 80, "") }'}, ".flotilla/build/server-$(uname -m) --port $PORT", "Go"),
         ({}, "./start.sh", "template")])
     site = project({"index.html": ""})
     check("static site" in run(site, "init").stdout and effective(site)["static"]["spa"] is False, effective(site))
@@ -125,7 +150,6 @@ def init_finds_django_in_other_layouts() -> None:
     check(split["env"]["PROJECT_SETTINGS_MODULE"] == "a.settings.production", split)
     overriding = initialized({**DJANGO, "site_1/wsgi.py": "os.environ['DJANGO_SETTINGS_MODULE'] = 'site_1.settings'"})
     check("site_1.wsgi" not in overriding["run"], "wsgi.py would turn DEBUG on")
-    check('Set "run"' in run(project({"requirements.txt": ""}), "init").stdout, "main.py does not exist")
 
 
 def init_finds_the_application_and_its_build() -> None:
@@ -134,10 +158,11 @@ def init_finds_the_application_and_its_build() -> None:
         check(initialized({file: text})["env"]["ASGI_APPLICATION"] == application, file)
     for files, command in [({"go.mod": "", "a.go": "", "cmd/migrate/a.go": "func main() {}", "cmd/shop/a.go": "func main() {}"},
                             "go run .flotilla/prepare.go ./cmd/shop"),
-                           ({"package.json": START, "yarn.lock": ""}, "YARN_NODE_LINKER=node-modules yarn install"),
+                           ({"package.json": START, "yarn.lock": ""}, "YARN_NODE_LINKER=node-modules yarn install --frozen-lockfile"),
+                           ({"package.json": START, "package-lock.json": ""}, "npm ci "),
                            ({**SPRING, "mvnw": ""}, "sh mvnw "), ({"build.gradle": "id 'org.springframework.boot'"}, "gradle "),
-                           ({"package.json": START, "pnpm-lock.yaml": ""}, "pnpm install")]:
-        check(initialized(files)["prepare"][0].startswith(command), command)
+                           ({"package.json": START, "pnpm-lock.yaml": ""}, "npx --yes --package pnpm@10 pnpm install --frozen-lockfile")]:
+        check(initialized(files, PATH=directory_with_program("yarn"))["prepare"][0].startswith(command), command)
     compiled = initialized({"package.json": '{"scripts": {"build": "tsc", "start": "node dist/a.js"}, "dependencies": {"express": "5"}}'})
     check(compiled["gitignore"] and compiled["include"] == [".flotilla", "node_modules", "dist"] and "npm run build" in compiled["prepare"], compiled)
 
@@ -146,20 +171,18 @@ def init_keeps_actuator_off_the_route() -> None:
     service = initialized(SPRING)
     check(service["private_paths"] == ["/actuator"] and not service.get("ports"), service)
     files = {**SPRING, "src/main/resources/application.yml": "server:\n  servlet:\n    context-path: /shop\n"}
-    builders = project({"podman": ""})
-    (builders / "podman").chmod(0o755)
-    check("MANAGEMENT_SERVER_PORT" in initialized({**files, "Dockerfile": "FROM scratch"}, PATH=str(builders))["env"], "it is public in an image")
+    builders = directory_with_program("podman")
+    check("MANAGEMENT_SERVER_PORT" in initialized({**files, "Dockerfile": "FROM scratch"}, PATH=builders)["env"], "it is public in an image")
     moved = initialized(files)
     check("-Dmanagement.server.port=$PORT_MANAGEMENT" in moved["run"], moved)
 
 
 def init_prefers_a_dockerfile_that_it_can_build() -> None:
-    builders = project({"podman": ""})
-    (builders / "podman").chmod(0o755)
+    builders = directory_with_program("podman")
     both = {"Dockerfile": "FROM scratch", **SPRING}
-    service = initialized(both, PATH=str(builders))
+    service = initialized(both, PATH=builders)
     check(service["build"]["context"] == "." and service["private_paths"] == ["/actuator"] and service["env"]["SERVER_PORT"] == "8080", service)
-    check("java" in initialized(both, "--no-dockerfile", PATH=str(builders))["run"] and "java" in initialized(both, PATH=HOME)["run"], both)
+    check("java" in initialized(both, "--no-dockerfile", PATH=builders)["run"] and "java" in initialized(both, PATH=HOME)["run"], both)
     for lines, port in [("EXPOSE 81/tcp", 81), ('CMD ["fastapi", "run", "--port", "82"]', 82), ("CMD gunicorn -b 0.0.0.0:83 a", 83),
                         ("CMD node a.js", 3000)]:
         check(initialized({"Dockerfile": f"FROM a:1234\n{lines}\n", "a.js": "const port = 3000\napp.listen(port)"})["port"] == port, lines)
@@ -184,14 +207,117 @@ def init_reads_files_as_editors_save_them() -> None:
     check_commands([
         ({"package.json": "\ufeff" + START + "\r\n"}, NODE + "node x.js", "Node.js"),
         ({"package.json": START.encode("utf-16")}, NODE + "node x.js", "Node.js"),
-        ({"Procfile": "\ufeffweb:\tserve é \r\nworker: w\r\n"}, "serve é", "Procfile"),
-        ({"Procfile": "worker: w\rweb: serve\r"}, "serve", "Procfile"),
+        ({"Procfile": "\ufeffweb:\tserve é \r\nrelease: w\r\n"}, "serve é", "Procfile"),
+        ({"Procfile": "release: w\rweb: serve\r"}, "serve", "Procfile"),
         ({"Cargo.toml": '\ufeff[package]\r\nname = "till"\r\n'}, "target/release/till", "Rust"),
         ({"Procfile": "", "Cargo.toml": ""}, "target/release/shop", "Rust"),
         ({"package.json": "", "index.js": ""}, NODE + "node index.js", "Node.js"),
         ({"package.json": "{", "index.js": ""}, NODE + "node index.js", "cannot use package.json"),
-        ({"package.json": " " * (5 << 20) + START}, "./start.sh", "cannot use package.json"),
-        ({"Procfile": "web: " + "x" * 5000}, "./start.sh", "the command is too long")])
+        ({"package.json": START.rjust(limits.value("PROJECT_FILE_MAX"))}, NODE + "node x.js", "Node.js"),
+        ({"package.json": START.rjust(limits.value("PROJECT_FILE_MAX") + 1), "index.js": ""}, NODE + "node index.js", "cannot use package.json")])
+
+
+def routes(services: dict) -> dict[str, list[str]]:
+    return {name: service["route"] for name, service in services.items() if service.get("route")}
+
+
+def init_stops_without_a_command_or_an_entry_point() -> None:
+    two: dict[str, str | bytes] = {"vote/package.json": START, "result/package.json": START}
+    rows: list[tuple[dict[str, str | bytes], str]] = [
+        ({"requirements.txt": ""}, "Procfile"), ({"package.json": package(start="vite")}, "no production command"), ({"Gemfile": ""}, "Dockerfile"),
+        ({"package.json": package("@sveltejs/kit", build="vite build")}, "adapter-node"), ({"go.mod": "", "a.go": "package a"}, "no main package"),
+        ({"pom.xml": pom(modules=("common",)), "common/pom.xml": pom()}, "No module"), (two, "result, vote")]
+    for files, message in rows:
+        directory = project(files)
+        check(message in run(directory, "init", code=1).stderr and not (directory / "flotilla.yaml").exists(), files)
+    check(routes(initialized(two, "--entry", "vote")["services"]) == {"vote": ["/*"]}, "--entry was ignored")
+    check("no service" in run(project(two), "init", "--entry", "other", code=1).stderr, "an unknown entry point was accepted")
+
+
+def init_serves_only_the_output_of_a_front_end() -> None:
+    angular = '{"projects": {"ui": {"architect": {"build": {"builder": "@angular/build:application"}}}}}'
+    for scripts, files, output in [({"build": "vite build"}, {"index.html": ""}, "dist"), ({"build": "ng build"}, {"angular.json": angular}, "dist/ui/browser"),
+                                   ({"start": "react-scripts start", "build": "react-scripts build"}, {}, "build"),
+                                   ({"build": "next build"}, {"next.config.js": "module.exports = {output: 'export'}"}, "out")]:
+        site = initialized({"package.json": package(**scripts), **files})
+        check(site["dir"] == output and "static" in site and site["prepare"][-1] == "npm run build", site)
+
+
+def init_keeps_the_build_and_all_processes_of_a_procfile() -> None:
+    procfile = "release: flask db upgrade\nweb: gunicorn app:app\nmail: python mail.py"
+    web, mail = initialized({"Procfile": procfile, "requirements.txt": "flask", "app.py": "app = Flask(__name__)\nos.mkdir('logs')"})["services"].values()
+    check(web["prepare"] == mail["prepare"] == ["python3 .flotilla/prepare.py 3.11 3.12 3.13 --with gunicorn"], mail)
+    check(web["run"].endswith("gunicorn app:app") and web["release"].endswith("flask db upgrade") and web["writable"] == ["logs"], web)
+    check(mail["run"].endswith("python mail.py") and mail["listen"] == "none" and mail["after"] == ["shop"], mail)
+    check(not mail.get("release") and not mail.get("route"), mail)
+    go = initialized({"Procfile": "web: bin/b -v", "go.mod": "", "cmd/a/a.go": "func main() {}", "cmd/b/a.go": "func main() {}"})
+    check(go["prepare"][0].endswith("./cmd/b") and go["run"].endswith(") -v"), go)
+
+
+def init_writes_the_modules_of_a_spring_cloud_build() -> None:
+    modules = {"shop-config-server": ["spring-cloud-config-server"], "registry": ["spring-cloud-starter-netflix-eureka-server"],
+               "edge": ["spring-cloud-starter-gateway"],
+               "shop-owners": ["spring-boot-starter-web", "spring-boot-starter-actuator", "micrometer-registry-prometheus",
+                               "spring-cloud-starter-config", "spring-cloud-starter-netflix-eureka-client"]}
+    files: dict[str, str | bytes] = {
+        "pom.xml": pom(modules=("common", *modules)), "common/pom.xml": pom(),
+        "shop-owners/src/main/resources/application.yml": "spring:\n  application.name: owners # x\n  config:\n    import: configserver:${SETTINGS:x}\n"
+                                                          "mail.key: ${MAIL_KEY}\n---\nspring.config.activate.on-profile: a\nb: ${UNUSED}\n"}
+    for name, dependencies in modules.items():
+        files |= {f"{name}/pom.xml": pom(*dependencies), f"{name}/src/main/java/a/App.java": "@SpringBootApplication"}
+    services = initialized(files)["services"]
+    owners = services["owners"]
+    check(list(services) == ["config-server", "edge", "owners"] and routes(services) == {"edge": ["/*"]}, services)
+    check(all(service["prepare"] == owners["prepare"] for service in services.values()) and len(owners["prepare"]) == 4, services)
+    check(owners["needs"] == ["registry:eureka", "config-server"] and owners["after"] == ["config-server"], owners)
+    check(owners["health"]["ready"]["get"] == "/actuator/health/readiness" and owners["metrics"] == "/actuator/prometheus", owners)
+    check("CONFIG_SERVER_HOST" in owners["env"]["SETTINGS"] and owners["env"]["MAIL_KEY"] == "secret:shop/mail-key" and "UNUSED" not in owners["env"], owners)
+    member = project(files) / "shop-config-server"
+    run(member, "init")
+    check("cd ../ && mvn" in effective(member)["prepare"][0] and "--also-make" in effective(member)["prepare"][0], effective(member))
+    check(not effective(member).get("route"), "a configuration server is public")
+    gradle = initialized({"settings.gradle": "include(\n  'lib',\n  ':apps:web'\n)", "lib/build.gradle": "", "gradlew": "",
+                          "apps/web/build.gradle": "", "apps/web/src/main/java/App.java": "@SpringBootApplication"})
+    check(gradle["name"] == "web" and gradle["prepare"][0] == "sh gradlew --quiet assemble" and "apps/web/build/libs" in gradle["prepare"][1], gradle)
+
+
+def init_builds_the_packages_of_a_workspace_once_and_in_order() -> None:
+    files: dict[str, str | bytes] = {
+        "package.json": '{"workspaces": ["apps/*", "packages/*"]}', "package-lock.json": "", "apps/web/index.html": "",
+        "apps/web/package.json": package("a", name="web", build="vite build"), "apps/web/vite.config.js": "proxy: {\n '/api': 'x'}",
+        "apps/api/package.json": package("a", "pg", name="api", start="node a.js"),
+        "packages/a/package.json": package("b", name="a", build="tsc"), "packages/b/package.json": package(name="b", build="tsc")}
+    directory = project(files)
+    check("flotilla add postgres --for api" in run(directory, "init", "--host", "a.example").stdout, "the database is not named")
+    services = effective(directory)["services"]
+    check(routes(services) == {"api": ["a.example/api/*"], "web": ["a.example/*"]} and services["api"]["dir"] == ".", services)
+    check(services["api"]["prepare"] == services["web"]["prepare"] and services["api"]["prepare"][0].startswith("npm ci"), services)
+    check([command.split()[1] for command in services["api"]["prepare"][1:]] == ["packages/b", "packages/a", "apps/web", "apps/api"], services)
+    member = project(files) / "apps/api"
+    run(member, "init")
+    check(effective(member)["prepare"][0].startswith("cd ../../ && npm ci") and effective(member)["run"].startswith("cd apps/api "), effective(member))
+
+
+def init_connects_the_services_of_folders_and_go_commands() -> None:
+    directory = project({"src/frontend/go.mod": "", "src/frontend/a.go": 'func main() { get("CART_SERVICE_ADDR") }', "examples/a/package.json": START,
+                         "src/cartservice/requirements.txt": "", "src/cartservice/server.py": "grpc.server(pool)",
+                         **{f"admin/{name}": text for name, text in DJANGO.items()}, "admin/requirements.txt": ""})
+    run(directory, "init")
+    services = effective(directory)["services"]
+    check(set(services) == {"frontend", "cartservice", "admin"} and routes(services) == {"frontend": ["/*"]}, services)
+    check(services["frontend"]["env"]["CART_SERVICE_ADDR"] == "${CARTSERVICE_HOST}:${CARTSERVICE_PORT}", services)
+    check(services["cartservice"]["protocol"] == "h2" and (directory / "src/cartservice/.flotilla/prepare.py").exists(), services)
+    run(directory, "add", "postgres", "--for", "admin")
+    check("DATABASE_URL" in (directory / "admin/.flotilla/flotilla_settings.py").read_text(), "Django would not use the database")
+    commands = initialized({"go.mod": "", **{f"cmd/{name}/a.go": "func main() {}" for name in ("api", "worker", "migrate")}})["services"]
+    check(list(commands) == ["api", "worker"] and commands["worker"]["listen"] == "none", commands)
+
+
+def init_builds_what_a_dockerfile_copies() -> None:
+    builders = directory_with_program("podman")
+    for line, builds in [("COPY target/*.jar app.jar", True), ("COPY --from=build target/a.jar .", False)]:
+        service = initialized({**SPRING, "Dockerfile": f"FROM scratch\n{line}"}, PATH=builders)
+        check(service.get("prepare", []) == ["mvn --batch-mode --quiet -DskipTests package"] * builds, service)
 
 
 def init_derives_a_valid_name() -> None:
@@ -238,6 +364,9 @@ def the_stabilization_window_is_sent_under_its_released_name() -> None:
 CASES = [init_gives_django_production_settings, init_finds_the_application_and_its_build, init_keeps_actuator_off_the_route,
          init_prefers_a_dockerfile_that_it_can_build, init_extends_an_existing_dockerignore, init_finds_django_in_other_layouts,
          init_detects_each_kind_of_project, init_reads_files_as_editors_save_them, init_derives_a_valid_name, init_never_overwrites,
+         init_stops_without_a_command_or_an_entry_point, init_serves_only_the_output_of_a_front_end, init_keeps_the_build_and_all_processes_of_a_procfile,
+         init_writes_the_modules_of_a_spring_cloud_build, init_builds_the_packages_of_a_workspace_once_and_in_order,
+         init_connects_the_services_of_folders_and_go_commands, init_builds_what_a_dockerfile_copies,
          keys_of_other_tools_get_a_hint, the_stabilization_window_is_sent_under_its_released_name]
 
 if __name__ == "__main__":

@@ -34,6 +34,8 @@ static const struct flag FLAGS_SECRETS[] = {FLAG_PROJECT, CLI_FLAGS_FLEET};
 static const struct flag FLAGS_INIT[] = {
     {"host", FLAG_TEXT, "NAME", "Serve the project at this host name (default: every host)",
      offsetof(struct project_init_options, host)},
+    {"entry", FLAG_TEXT, "SERVICE", "Give the route to this service (default: the detected entry point)",
+     offsetof(struct project_init_options, entry)},
     {"no-dockerfile", FLAG_SWITCH, NULL, "Run the project as a process, even if it has a Dockerfile",
      offsetof(struct project_init_options, no_dockerfile)}};
 static const struct flag FLAGS_ADD[] = {
@@ -81,8 +83,8 @@ static const struct cli_command COMMANDS[] = {
     {"init", "[DIR]", "Create a service file for the project in a directory",
      "Writes flotilla.yaml in DIR (default: the current directory), and production settings in\n"
      "DIR/.flotilla. Changes no existing file except .dockerignore, and needs no cluster.\n"
-     "Detects a Dockerfile, a Procfile, Spring Boot, Maven, Gradle, Go, Cargo, Django, FastAPI,\n"
-     "Next.js, Node.js, Python or a static index.html. For any other project, writes a template.\n",
+     "Finds the services of a Java, Node.js, Python or Go repository, and prints what it found and\n"
+     "why. Other languages need a Dockerfile. Only the entry point gets a route.\n",
      "  flotilla init --host shop.example.com\n"
      "  flotilla init shop\n",
      FLAGS_OF(FLAGS_INIT), .run = project_init_run},

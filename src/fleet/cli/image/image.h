@@ -47,6 +47,7 @@ struct image {
 
 /* True if buildah, podman or docker is installed. */
 bool image_has_builder(void);
+bool image_tool_exists(const char *program);
 /* Gets the image and sets `blobs` and `config`. `image` must be zeroed except for its `request`.
  * Call image_close even after a failure. */
 int image_fetch(struct image *image);

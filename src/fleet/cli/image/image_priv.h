@@ -26,7 +26,6 @@ const char *image_temp_path(const struct image *image, const char *prefix, const
                             char dest[IMAGE_PATH_MAX]);
 /* Reads a temporary file into `ret_text`, which the caller frees. It is empty after a failure. */
 void image_read_temp_file(const struct image *image, const char *name, struct buf *ret_text);
-bool image_tool_exists(const char *program);
 /* Runs a program to its end. Returns true if it has exited with 0. */
 bool image_tool_run(const struct image *image, const struct image_subprocess_spec *tool);
 

@@ -9,11 +9,9 @@
 #include "text/text.h"
 
 #include <errno.h>
-#include <fcntl.h>
 #include <limits.h>
 #include <stdio.h>
 #include <stdlib.h>
-#include <unistd.h>
 
 #define DJANGO_SETTINGS ".flotilla/flotilla_settings.py"
 #define DJANGO_PACKAGES "--with django gunicorn whitenoise"
@@ -31,16 +29,14 @@ struct database_kind {
     const char *variable;
     const char *python_driver; /* for Django, or NULL */
     const char *java_driver;
-    /* templates that are copied into .flotilla */
-    const char *support_files[PROJECT_SUPPORT_FILES_MAX];
 };
 
 /* clang-format off */
 static const struct database_kind KINDS[] = {
-    {"postgres", "add_postgres.yaml", "db", "17", "DATABASE_URL", "psycopg2-binary", "org.postgresql:postgresql", {NULL}},
-    {"mysql", "add_mysql.yaml", "db", "8.4", "DATABASE_URL", "pymysql cryptography", "com.mysql:mysql-connector-j", {NULL}},
-    {"mariadb", "add_mysql.yaml", "db", "11.4", "DATABASE_URL", "pymysql", "org.mariadb.jdbc:mariadb-java-client", {NULL}},
-    {"redis", "add_redis.yaml", "redis", "7.4", "REDIS_URL", NULL, "spring-boot-starter-data-redis", {NULL}}};
+    {"postgres", "add_postgres.yaml", "db", "17", "DATABASE_URL", "psycopg2-binary", "org.postgresql:postgresql"},
+    {"mysql", "add_mysql.yaml", "db", "8.4", "DATABASE_URL", "pymysql cryptography", "com.mysql:mysql-connector-j"},
+    {"mariadb", "add_mysql.yaml", "db", "11.4", "DATABASE_URL", "pymysql", "org.mariadb.jdbc:mariadb-java-client"},
+    {"redis", "add_redis.yaml", "redis", "7.4", "REDIS_URL", NULL, "spring-boot-starter-data-redis"}};
 /* clang-format on */
 
 struct addition {
@@ -299,24 +295,34 @@ static int replace_project_file(const struct addition *a, const char *path, stru
                : client_fail(a->project.client, CLIENT_FAILED, "%s", note.text);
 }
 
+/* `dir` is the uploaded directory of a service. */
+static int extend_django_settings(struct addition *a, struct bytes dir)
+{
+    struct detected_project *p = &a->project;
+    char name[PATH_MAX];
+    char path[2 * PATH_MAX];
+    const bool is_top = dir.len == 0 || bytes_eq_str(dir, ".");
+    (void)snprintf(name, sizeof(name), "%.*s%s" DJANGO_SETTINGS, is_top ? 0 : (int)dir.len,
+                   is_top ? "" : (const char *)dir.data, is_top ? "" : "/");
+    const struct bytes settings = project_read_file(p, name);
+    if (settings.len > 0 && !project_text_has(settings, "DATABASE_URL") &&
+        buf_append(&p->scratch, project_template_content("django_database.py")) == ERR_OK) {
+        (void)snprintf(path, sizeof(path), "%s/%s", a->dir, name);
+        CLIENT_TRY(replace_project_file(a, path, buf_bytes(&p->scratch)));
+        text_hide_controls((uint8_t *)name, strlen(name));
+        (void)printf("Changed %s, so that Django uses DATABASE_URL. The data of its previous "
+                     "database is not copied.\n",
+                     name);
+    }
+    return CLIENT_OK;
+}
+
 static int write_files(struct addition *a)
 {
     struct detected_project *p = &a->project;
-    char path[PATH_MAX + sizeof("/" DJANGO_SETTINGS)];
-    const int dir = open(a->dir, O_PATH | O_DIRECTORY | O_CLOEXEC);
-    const int code = project_create_support_files(p, dir, a->kind->support_files);
-    if (dir >= 0) {
-        (void)close(dir);
-    }
-    CLIENT_TRY(code);
-    const struct bytes settings = project_read_file(p, DJANGO_SETTINGS);
-    if (a->kind->python_driver != NULL && settings.len > 0 &&
-        !project_text_has(settings, "DATABASE_URL") &&
-        buf_append(&p->scratch, project_template_content("django_database.py")) == ERR_OK) {
-        (void)snprintf(path, sizeof(path), "%s/" DJANGO_SETTINGS, a->dir);
-        CLIENT_TRY(replace_project_file(a, path, buf_bytes(&p->scratch)));
-        (void)printf("Changed " DJANGO_SETTINGS ", so that Django uses DATABASE_URL. The data of "
-                     "its previous database is not copied.\n");
+    for (size_t i = 0; i < a->before.count && a->kind->python_driver != NULL; i++) {
+        CLIENT_TRY(a->is_user[i] ? extend_django_settings(a, a->before.at[i].manifest.dir)
+                                 : CLIENT_OK);
     }
     buf_clear(&p->scratch);
     for (size_t i = 0; i < a->text.len; i++) {

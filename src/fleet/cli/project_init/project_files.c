@@ -1,4 +1,4 @@
-/* Reads a project's files for the detectors, and stores the values that they find. */
+/* Finds and reads a project's files. */
 #include "file/file.h"
 #include "project_init/project_init_priv.h"
 #include "text/text.h"
@@ -9,6 +9,10 @@
 #include <stdarg.h>
 #include <stdio.h>
 #include <sys/stat.h>
+
+enum {
+    VALUE_MAX = 4096
+};
 
 /* Writes the path of the project's file `name` to `dest`. Returns true if it is a regular file. */
 static bool find_project_file(const struct detected_project *p, const char *name,
@@ -25,17 +29,12 @@ bool project_has_file(const struct detected_project *p, const char *name)
     return find_project_file(p, name, path);
 }
 
-const char *project_first_file(const struct detected_project *p, const char *const *names)
-{
-    while (*names != NULL && !project_has_file(p, *names)) {
-        names++;
-    }
-    return *names;
-}
-
 void project_warn_of_file(const struct detected_project *p, const char *name, const char *cause)
 {
-    (void)client_fail(p->client, CLIENT_OK, "warning: cannot use %s: %s", name, cause);
+    char shown[PATH_MAX];
+    (void)snprintf(shown, sizeof(shown), "%s%s", client_text(p->values, "dir"), name);
+    text_hide_controls((uint8_t *)shown, strlen(shown));
+    (void)client_fail(p->client, CLIENT_OK, "warning: cannot use %s: %s", shown, cause);
 }
 
 struct bytes project_read_file(struct detected_project *p, const char *name)
@@ -50,30 +49,65 @@ struct bytes project_read_file(struct detected_project *p, const char *name)
     return buf_bytes(&p->scratch);
 }
 
-bool project_find_file(struct detected_project *p, const char *pattern, const char *text,
-                       char dest[PROJECT_TEXT_MAX])
+/* Appends the matches of `pattern` in the project's directory `below`, which is empty or ends with
+ * a slash. */
+static void append_matches(const struct detected_project *p, const char *below, const char *pattern,
+                           json_t *to)
 {
     struct buf escaped;
     glob_t matches = {0};
-    bool is_found = false;
-    buf_init(&escaped, 3 * (size_t)PATH_MAX);
+    buf_init(&escaped, SIZE_MAX);
     for (const char *at = p->dir; *at != '\0'; at++) {
         CHECK_OK(buf_printf(&escaped, "%s%c", strchr("\\*?[{", *at) != NULL ? "\\" : "", *at));
     }
-    CHECK_OK(buf_printf(&escaped, "/%s%c", pattern, '\0'));
+    CHECK_OK(buf_printf(&escaped, "/%s%s%c", below, pattern, '\0'));
     const bool has_matches = glob((const char *)escaped.data, GLOB_BRACE, NULL, &matches) == 0;
-    for (size_t i = 0; has_matches && i < matches.gl_pathc && !is_found; i++) {
+    for (size_t i = 0; has_matches && i < matches.gl_pathc; i++) {
         const char *name = matches.gl_pathv[i] + strlen(p->dir);
-        name += strspn(name, "/");
-        is_found = project_is_safe_word(bytes_of_str(name)) &&
-                   (text[0] == '\0' || project_text_has(project_read_file(p, name), text));
-        if (is_found) {
-            (void)snprintf(dest, PROJECT_TEXT_MAX, "%s", name);
-        }
+        check_allocated(json_array_append_new(to, json_string_nocheck(name + strspn(name, "/"))) ==
+                        0);
     }
     globfree(&matches);
     buf_done(&escaped);
-    return is_found;
+}
+
+/* `name` ends with a slash. Symbolic links are not followed, so that a search ends. */
+static bool holds_sources(const struct detected_project *p, const char *name)
+{
+    char path[PATH_MAX];
+    struct stat found;
+    if (!project_is_safe_word(bytes_of_str(name)) ||
+        snprintf(path, sizeof(path), "%s/%.*s", p->dir, (int)strlen(name) - 1, name) >= PATH_MAX ||
+        lstat(path, &found) != 0 || !S_ISDIR(found.st_mode)) {
+        return false;
+    }
+    (void)snprintf(path, sizeof(path), "%spyvenv.cfg", name);
+    return !project_has_file(p, path) &&
+           !project_text_matches(bytes_of_str(name),
+                                 "(^|/)(node_modules|vendor|target|build|dist|static|public|tests?|"
+                                 "testdata|e2e|examples|__pycache__)/$");
+}
+
+json_t *project_list_files(const struct detected_project *p, const char *pattern)
+{
+    json_t *files = json_array();
+    const char *stars = strstr(pattern, "**/");
+    if (stars == NULL) {
+        append_matches(p, "", pattern, files);
+        return files;
+    }
+    json_t *directories = json_array();
+    (void)json_array_append_new(directories,
+                                json_stringn_nocheck(pattern, (size_t)(stars - pattern)));
+    for (size_t i = 0; i < json_array_size(directories); i++) {
+        const char *below = json_string_value(json_array_get(directories, i));
+        if (i == 0 || holds_sources(p, below)) {
+            append_matches(p, below, stars + strlen("**/"), files);
+            append_matches(p, below, "*/", directories);
+        }
+    }
+    json_decref(directories);
+    return files;
 }
 
 struct bytes project_take_line(struct bytes *rest)
@@ -84,36 +118,18 @@ struct bytes project_take_line(struct bytes *rest)
     return text_trim(line);
 }
 
-bool project_split_line(struct bytes line, uint8_t sign, struct bytes *ret_key,
-                        struct bytes *ret_value)
-{
-    const size_t at = bytes_find(line, sign);
-    if (at == line.len) {
-        return false;
-    }
-    *ret_key = text_trim(bytes_of(line.data, at));
-    *ret_value = text_trim(bytes_from(line, at + 1));
-    return true;
-}
-
 bool project_text_has(struct bytes text, const char *part)
 {
     return text.len > 0 && memmem(text.data, text.len, part, strlen(part)) != NULL;
 }
 
-bool project_capture(struct bytes text, const char *pattern, char dest[PROJECT_WORD_MAX])
+bool project_text_matches(struct bytes text, const char *pattern)
 {
     regex_t regex;
-    regmatch_t groups[8];
     char *copy = mem_alloc(text.len + 1);
     bytes_copy(copy, text);
-    check_allocated(regcomp(&regex, pattern, REG_EXTENDED | REG_NEWLINE) == 0);
-    CHECK(regex.re_nsub < COUNT_OF(groups));
-    const regmatch_t *last = &groups[regex.re_nsub];
-    const bool is_found =
-        regexec(&regex, copy, COUNT_OF(groups), groups, 0) == 0 &&
-        bytes_to_cstr(bytes_of(copy + last->rm_so, (size_t)(last->rm_eo - last->rm_so)), dest,
-                      PROJECT_WORD_MAX) == ERR_OK;
+    check_allocated(regcomp(&regex, pattern, REG_EXTENDED | REG_NEWLINE | REG_NOSUB) == 0);
+    const bool is_found = regexec(&regex, copy, 0, NULL, 0) == 0;
     regfree(&regex);
     mem_free(copy);
     return is_found;
@@ -133,34 +149,10 @@ bool project_is_safe_word(struct bytes name)
 
 void project_set(struct detected_project *p, const char *key, const char *format, ...)
 {
-    char value[4 * PROJECT_TEXT_MAX];
+    char value[VALUE_MAX];
     va_list args;
     va_start(args, format);
     (void)vsnprintf(value, sizeof(value), format, args);
     va_end(args);
     check_allocated(json_object_set_new(p->values, key, json_string_nocheck(value)) == 0);
-}
-
-void project_set_quoted(struct detected_project *p, const char *key, const char *format, ...)
-{
-    static const char PLAIN[] =
-        "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789 ./_-$=:*&";
-    char value[PROJECT_TEXT_MAX + PROJECT_WORD_MAX];
-    char quoted[2 * sizeof(value)];
-    size_t len = 0;
-    va_list args;
-    va_start(args, format);
-    (void)vsnprintf(value, sizeof(value), format, args);
-    va_end(args);
-    for (const char *at = value; *at != '\0'; at++) {
-        quoted[len++] = *at;
-        if (*at == '\'') {
-            quoted[len++] = *at;
-        }
-    }
-    const bool is_plain = len > 0 && strspn(value, PLAIN) == len &&
-                          strchr("-:*&", value[0]) == NULL && strstr(value, ": ") == NULL &&
-                          value[len - 1] != ':' &&
-                          !bytes_eq_nocase(bytes_of_str(value), BYTES_LITERAL("null"));
-    project_set(p, key, is_plain ? "%.*s" : "'%.*s'", (int)len, quoted);
 }

@@ -2,6 +2,7 @@
 #include "project_init/project_init.h"
 
 #include "file/file.h"
+#include "image/image.h"
 #include "project_init/project_init_priv.h"
 #include "project_init/project_template.h"
 #include "service_file/doc_services.h"
@@ -20,20 +21,17 @@
 #define SUPPORT_DIRECTORY ".flotilla"
 
 enum {
-    INIT_TEXT_MAX = 16 * 1024,
-    INIT_TREE_MAX = 1024 * 1024,
-    PROJECT_FILE_MAX = 1024 * 1024,
+    /* Limit (bytes): A file of a project that `flotilla init` reads. */
+    PROJECT_FILE_MAX = 4 * 1024 * 1024,
     HOST_TEXT_MAX = 253,
     SHOWN_MAX = 256
 };
 
 /* Accepts a host as it is copied from a browser's address bar, too. */
-static bool set_route(struct detected_project *p, const char *given)
+static bool set_host(struct detected_project *p, const char *given)
 {
     char host[HOST_TEXT_MAX + 1];
     if (given == NULL) {
-        project_set(p, "route", "/*");
-        project_set(p, "allowed_hosts", "*");
         return true;
     }
     struct bytes text = bytes_of_str(given);
@@ -51,25 +49,8 @@ static bool set_route(struct detected_project *p, const char *given)
             return false;
         }
     }
-    project_set_quoted(p, "route", "%s", host);
-    project_set(p, "allowed_hosts", "%s", host);
+    project_set(p, "host", "%s", host);
     return true;
-}
-
-/* Parts of the text come from the user's files, so it is validated like any other service file. */
-static enum err format_service_file(struct detected_project *p, struct buf *to,
-                                    struct err_note *note)
-{
-    struct arena arena;
-    struct doc_services services;
-    TRY(project_template_expand(p->kind->template, p->values, to));
-    project_set(p, "body", "%.*s", BYTES_PRINT(text_trim(buf_bytes(to))));
-    buf_clear(to);
-    TRY(project_template_expand("service.yaml", p->values, to));
-    arena_init(&arena, MANIFEST_CHUNK_BYTES, INIT_TREE_MAX);
-    const enum err err = doc_services(buf_bytes(to), &arena, &services, note);
-    arena_done(&arena);
-    return err;
 }
 
 /* Returns an errno value: EEXIST if anything has that name, even a dangling symbolic link. */
@@ -114,21 +95,14 @@ static int copy_template(struct detected_project *p, int dir, const char *templa
     return cause == 0 || cause == EEXIST ? CLIENT_OK : report_creation_failure(p, name, cause);
 }
 
-int project_create_support_files(struct detected_project *p, int dir,
-                                 const char *const files[PROJECT_SUPPORT_FILES_MAX])
+static int create_support_file(struct detected_project *p, int dir, const char *name)
 {
-    if (files[0] == NULL) {
-        return CLIENT_OK;
-    }
+    char path[SHOWN_MAX];
     if (mkdirat(dir, SUPPORT_DIRECTORY, 0777) != 0 && errno != EEXIST) {
         return report_creation_failure(p, SUPPORT_DIRECTORY, errno);
     }
-    for (size_t i = 0; i < PROJECT_SUPPORT_FILES_MAX && files[i] != NULL; i++) {
-        char name[SHOWN_MAX];
-        (void)snprintf(name, sizeof(name), SUPPORT_DIRECTORY "/%s", files[i]);
-        CLIENT_TRY(copy_template(p, dir, files[i], name));
-    }
-    return copy_template(p, dir, "gitignore", SUPPORT_DIRECTORY "/.gitignore");
+    (void)snprintf(path, sizeof(path), SUPPORT_DIRECTORY "/%s", name);
+    return copy_template(p, dir, name + (name[0] == '.' ? 1 : 0), path);
 }
 
 /* Appends the patterns of a .gitignore that seem to name secrets, in the syntax of .dockerignore.
@@ -136,13 +110,11 @@ int project_create_support_files(struct detected_project *p, int dir,
  * directory of the .gitignore to the project, with a final slash, or is empty. */
 static enum err append_secret_patterns(struct bytes gitignore, const char *below, struct buf *to)
 {
-    char part[PROJECT_WORD_MAX];
     while (gitignore.len > 0) {
         struct bytes line = project_take_line(&gitignore);
-        if (!project_capture(line,
-                             "^([^#].*)?([Ss]ecret|[Cc]redential|[Pp]assword|token|local_settings|"
-                             "\\.(env|envrc|key|pem|p12|pfx|jks|npmrc|netrc|sqlite3?)\\b)",
-                             part)) {
+        if (!project_text_matches(
+                line, "^([^#].*)?([Ss]ecret|[Cc]redential|[Pp]assword|token|local_settings|"
+                      "\\.(env|envrc|key|pem|p12|pfx|jks|npmrc|netrc|sqlite3?)\\b)")) {
             continue;
         }
         const char *sign = line.data[0] == '!' ? "!" : "";
@@ -168,7 +140,7 @@ static enum err collect_secret_patterns(struct detected_project *p, struct buf *
     const size_t top = upload_gitignore_find_repository(path);
     memcpy(path + strlen(path), "/", sizeof("/"));
     for (const char *at = strchr(path + top, '/'); at != NULL; at = strchr(at + 1, '/')) {
-        char name[PROJECT_TEXT_MAX];
+        char name[PATH_MAX];
         size_t len = 0;
         for (const char *rest = at + 1; *rest != '\0' && len < sizeof(name) / 2; rest++) {
             len += *rest == '/' ? (size_t)snprintf(name + len, sizeof(name) - len, "../") : 0;
@@ -190,7 +162,8 @@ static void extend_ignore_file(struct detected_project *p, int dir, const char *
     const int fd = openat(dir, name, O_WRONLY | O_APPEND | O_NOFOLLOW | O_CLOEXEC);
     if (fd >= 0 && file_write_fd(fd, BYTES_LITERAL("\n# Secrets that git ignores.\n")) == ERR_OK &&
         file_write_fd(fd, patterns) == ERR_OK) {
-        (void)printf("Added the secrets that git ignores to %s.\n", name);
+        (void)printf("Added the secrets that git ignores to %s%s.\n", client_text(p->values, "dir"),
+                     name);
     } else {
         (void)client_fail(p->client, CLIENT_OK,
                           "warning: cannot extend %s: %s; check that it excludes the secrets "
@@ -222,9 +195,8 @@ static int exclude_secrets_from_image(struct detected_project *p, int dir)
         }
     }
     buf_done(&patterns);
-    if (project_has_file(p, ".env") &&
-        !project_capture(project_read_file(p, ".dockerignore"), "^[*/]*(\\.env\\*?)[[:space:]]*$",
-                         (char[PROJECT_WORD_MAX]){0})) {
+    if (project_has_file(p, ".env") && !project_text_matches(project_read_file(p, ".dockerignore"),
+                                                             "^[*/]*(\\.env\\*?)[[:space:]]*$")) {
         (void)client_fail(p->client, CLIENT_OK,
                           "warning: the image may get the secrets in .env: add that name to "
                           ".dockerignore");
@@ -234,17 +206,45 @@ static int exclude_secrets_from_image(struct detected_project *p, int dir)
                                        "cannot read the .gitignore files: %s", err_text(err));
 }
 
-static int create_project_files(struct detected_project *p, struct bytes text, const char *shown)
+/* `path` is a directory of the project, followed by .dockerignore or by a file of .flotilla. */
+static int create_listed_file(struct detected_project *p, struct bytes path)
+{
+    char dir[PATH_MAX + PROJECT_WORD_MAX];
+    char name[SHOWN_MAX];
+    CHECK_OK(bytes_to_cstr(path, name, sizeof(name)));
+    const char *file = basename(name);
+    const bool is_image = strcmp(file, ".dockerignore") == 0;
+    const int len = (int)(file - name) - (is_image ? 0 : (int)strlen(SUPPORT_DIRECTORY "/"));
+    const char *top = p->dir;
+    (void)snprintf(dir, sizeof(dir), "%s/%.*s", top, len, name);
+    project_set(p, "dir", "%.*s", len, name);
+    p->dir = dir;
+    const int fd = open(dir, O_PATH | O_DIRECTORY | O_CLOEXEC);
+    const int code =
+        is_image ? exclude_secrets_from_image(p, fd) : create_support_file(p, fd, file);
+    if (fd >= 0) {
+        (void)close(fd);
+    }
+    p->dir = top;
+    return code;
+}
+
+static struct bytes result_of(const struct detected_project *p, const char *key)
+{
+    return bytes_of_str(client_text(p->values, key));
+}
+
+static int create_project_files(struct detected_project *p, const char *shown)
 {
     const int dir = open(p->dir, O_PATH | O_DIRECTORY | O_CLOEXEC);
     if (dir < 0) {
         return report_creation_failure(p, shown, errno);
     }
-    const int cause = create_project_file(dir, SERVICE_FILE, text);
-    const int code = cause != 0 ? report_creation_failure(p, shown, cause)
-                     : p->uses_dockerfile
-                         ? exclude_secrets_from_image(p, dir)
-                         : project_create_support_files(p, dir, p->kind->support_files);
+    const int cause = create_project_file(dir, SERVICE_FILE, result_of(p, "text"));
+    int code = cause != 0 ? report_creation_failure(p, shown, cause) : CLIENT_OK;
+    for (struct bytes rest = result_of(p, "files"); rest.len > 0 && code == CLIENT_OK;) {
+        code = create_listed_file(p, project_take_line(&rest));
+    }
     if (cause == 0 && code != CLIENT_OK) {
         (void)unlinkat(dir, SERVICE_FILE, 0);
     }
@@ -252,67 +252,78 @@ static int create_project_files(struct detected_project *p, struct bytes text, c
     return code;
 }
 
-static void print_next_steps(struct detected_project *p, const struct project_init_options *options,
-                             const char *shown)
+/* The lines quote the project's files. Steps are numbered. */
+static void print_result(const struct detected_project *p, const char *key, FILE *to)
 {
-    char file[PROJECT_TEXT_MAX];
     int step = 1;
-    if (p->kind->description != NULL) {
-        (void)printf("Detected %s. Created %s for the service \"%s\".\n", p->kind->description,
-                     shown, p->name);
-    } else {
-        (void)printf("No known project type was detected. Created %s from a template.\n", shown);
+    for (struct bytes rest = result_of(p, key); rest.len > 0;) {
+        const size_t len = bytes_find(rest, '\n');
+        char *line = mem_alloc(len + 1);
+        bytes_copy(line, bytes_of(rest.data, len));
+        text_hide_controls((uint8_t *)line, len);
+        if (strcmp(key, "steps") == 0) {
+            (void)fprintf(to, "  %d. ", step++);
+        }
+        (void)fprintf(to, "%s\n", line);
+        mem_free(line);
+        rest = bytes_from(rest, min_u64(len + 1, rest.len));
     }
-    if (p->kind->support_files[0] != NULL) {
-        (void)printf("Its build and production settings are in " SUPPORT_DIRECTORY
-                     "/. Commit both.\n");
+}
+
+/* Parts of the text come from the user's files, so it is validated like any other service file. */
+static int validate_result(const struct detected_project *p)
+{
+    struct err_note note = {{0}};
+    struct arena arena;
+    struct doc_services services;
+    if (result_of(p, "error").len > 0) {
+        (void)client_fail(p->client, CLIENT_FAILED, "no service file was written");
+        print_result(p, "error", stderr);
+        return CLIENT_FAILED;
     }
-    if (p->dockerfile != NULL && !p->uses_dockerfile && !options->no_dockerfile) {
-        (void)printf("The %s is not used, because this machine has no buildah, podman or docker.\n",
-                     p->dockerfile);
-    }
-    (void)printf("\nNext steps:\n");
-    const char *next_step = p->next_step != NULL ? p->next_step : p->kind->next_step;
-    if (next_step != NULL) {
-        (void)printf("  %d. %s\n", step++, next_step);
-    }
-    if (project_find_file(p, ".env{,.local,.production}", "=", file)) {
-        (void)printf("  %d. %s is not uploaded: add its variables under \"env\", and store secrets "
-                     "with flotilla secret set\n",
-                     step++, file);
-    }
-    if (options->host != NULL) {
-        (void)printf("  %d. Point the host's DNS records at your nodes\n", step++);
-    } else {
-        (void)printf("  %d. If you have no cluster, start a local one: flotilla dev\n", step++);
-    }
-    (void)printf("  %d. Deploy from the project's directory: flotilla deploy\n", step);
+    arena_init(&arena, MANIFEST_CHUNK_BYTES, DOC_SERVICES_TREE_MAX);
+    const enum err err = doc_services(result_of(p, "text"), &arena, &services, &note);
+    arena_done(&arena);
+    text_hide_controls((uint8_t *)note.text, strlen(note.text));
+    return err == ERR_OK ? CLIENT_OK
+                         : client_fail(p->client, CLIENT_FAILED,
+                                       "the host or the detected command cannot be used in a "
+                                       "service file: %s",
+                                       note.text);
 }
 
 static int init_project(const struct cli_call *call, struct detected_project *p,
                         const struct project_init_options *options, const char *shown)
 {
-    struct err_note note = {{0}};
-    struct buf text;
-    if (!set_route(p, options->host)) {
+    char path[PATH_MAX];
+    if (!set_host(p, options->host)) {
         return cli_usage(call, "--host takes one host name without a port or a path, such as "
                                "shop.example.com");
     }
-    project_detect(p, !options->no_dockerfile);
-    buf_init(&text, INIT_TEXT_MAX);
-    const enum err err = format_service_file(p, &text, &note);
-    text_hide_controls((uint8_t *)note.text, strlen(note.text));
-    const int code = err == ERR_OK
-                         ? create_project_files(p, buf_bytes(&text), shown)
-                         : client_fail(p->client, CLIENT_FAILED,
-                                       "the host or the detected command cannot be used in a "
-                                       "service file: %s",
-                                       note.text);
-    buf_done(&text);
-    if (code == CLIENT_OK) {
-        print_next_steps(p, options, shown);
+    if (options->entry != NULL) {
+        if (manifest_validate_name(bytes_of_str(options->entry)) != NULL) {
+            return cli_usage(call, "--entry takes the name of one service, such as web");
+        }
+        project_set(p, "entry", "%s", options->entry);
     }
-    return code;
+    if (options->no_dockerfile) {
+        project_set(p, "no_dockerfile", "yes");
+    }
+    if (image_has_builder()) {
+        project_set(p, "has_builder", "yes");
+    }
+    if (project_has_file(p, SERVICE_FILE)) {
+        return report_creation_failure(p, shown, EEXIST);
+    }
+    project_set(p, "folder", "%s", realpath(p->dir, path) != NULL ? basename(path) : "");
+    project_set(p, "service_file", "%s", shown);
+    project_run_rules(p);
+    CLIENT_TRY(validate_result(p));
+    CLIENT_TRY(create_project_files(p, shown));
+    print_result(p, "report", stdout);
+    (void)printf("\nNext steps:\n");
+    print_result(p, "steps", stdout);
+    return CLIENT_OK;
 }
 
 int project_init_run(const struct cli_call *call)

@@ -6,7 +6,8 @@
 #include "cli_common/cli_common.h"
 
 struct project_init_options {
-    const char *host; /* NULL routes all hosts */
+    const char *host;  /* NULL routes all hosts */
+    const char *entry; /* the service that gets the route; NULL leaves that to the rules */
     bool no_dockerfile;
 };
 

@@ -1,0 +1,185 @@
+# Works out what each service needs, its protocol and probe, and which service is the entry point.
+
+- when: service
+  unless: [worker, site]
+  then:
+    - when: {source: 'grpc\.(NewServer|server|aio\.server)\(|new grpc\.Server\('}
+      unless: {source: 'ListenAndServe|\b(createServer|express|[fF]astify|Koa)\(|\b(Flask|FastAPI)\(|\b(gin|echo|fiber)\.(New|Default)\(', django: ''}
+      set: {protocol: h2}
+      why: It starts a gRPC server and no other server, so its protocol is h2.
+      then: [{when: {source: 'RegisterHealthServer|add_HealthServicer_to_server|Health\.service'}, set: {grpc_health: 'yes'}}]
+    - when: {libraries: 'grpc.(netty|services|server)', language: java}
+      unless: {libraries: 'starter.web'}
+      set: {protocol: h2}
+      why: It depends on a gRPC server and on no web server, so its protocol is h2.
+    # Only routes of the application itself count, because a router's prefix is unknown.
+    - set: {route_call: '\b(app\.(get|route)|(http|mux)\.Handle(Func)?)\(["''](GET )?'}
+      unless: [protocol, spring]
+      then:
+        - when: {source: '{{route_call}}(/(readyz|healthz|health))["'']'}
+          default: {health: '{{6}}'}
+          why: 'It has a route for {{health}}, which is its readiness probe.'
+        - when: {source: '{{route_call}}/metrics["'']', libraries: 'prom'}
+          set: {metrics: /metrics}
+          add: {private_paths: /metrics}
+          why: It has a Prometheus client and a route for /metrics, which is scraped.
+
+- when: service
+  unless: site
+  then:
+    - when: {libraries: 'hashicorp/consul/api|\.consul=|(python|py)-consul'}
+      add: {needs: registry:consul}
+      why: It depends on a Consul client, which gets $CONSUL_HTTP_ADDR (registry:consul).
+    - when: {libraries: 'eureka.js.client|py.eureka.client'}
+      add: {needs: registry:eureka}
+      why: It depends on a Eureka client, which gets $EUREKA_URL (registry:eureka).
+    - when: [registers, registered_name]
+      unless: {registered_name: '^[A-Za-z0-9-]*$'}
+      add: {needs: 'register:{{registered_name}}'}
+    - when: {template: 'python|django|node|go', source: '([mM]kdir[A-Za-z]*|makedirs|FileHandler|filename)[(:= ]+["''](\./)?(logs?|tmp)["''/]'}
+      add: {writable: '{{below}}{{3}}'}
+      why: 'It writes to {{3}}, so each instance gets its own copy of that directory.'
+    - when: {libraries: 'nats-io/nats\.go|\.nats=|nats-py|jnats'}
+      add: {steps: '{{name}} has a NATS client: add its streams and subjects to "needs", as queue:STREAM or subject:SUBJECT'}
+    - unless: has_own_database
+      first:
+        - when: {libraries: 'postgresql|psycopg|asyncpg|\.(pg|postgres)=|lib/pq|jackc/pgx'}
+          set: {database: postgres}
+        - when: {libraries: 'mariadb'}
+          set: {database: mariadb}
+        - when: {libraries: '[mM]y[sS][qQ][lL]'}
+          set: {database: mysql}
+        - file: {prisma/schema.prisma: 'provider *= *"(postgres|mysql)'}
+          set: {database: '{{1}}'}
+    - when: database
+      add: {'project.users_of_{{database}}': '{{name}}'}
+      why: 'It uses a database ({{database}}).'
+    - when: {libraries: '\b(io)?redis\b'}
+      add: {project.users_of_redis: '{{name}}'}
+      why: It has a Redis client.
+    - when: {libraries: '\b(mongo(db|ose)|pymongo|mongo-driver|amqp|amqplib|pika|kafka(js)?)\b'}
+      add: {steps: '{{name}} depends on {{1}}: add that server to flotilla.yaml as a service with "image", or name an existing server in "env"'}
+
+    - when: {project.config_server: '', libraries: 'starter.config|config.client'}
+      unless: config_server
+      set: {server: '{{project.config_server|upper}}', server_url: 'http://${{{server}}_HOST}:${{{server}}_PORT}'}
+      add: {needs: '{{project.config_server}}', after: '{{project.config_server}}', provided: '{{server}}_URL'}
+      why: 'It is a client of the configuration server {{project.config_server}}, and starts after it.'
+      first:
+        - when: {settings: 'configserver:\$[{]{{server}}_URL[:}]'}
+        - when: {settings: 'configserver:\$\{([A-Z][A-Z0-9_]*)[:}]'}
+          add: {env: '{{1}}: {{server_url}}', provided: '{{1}}'}
+        - when: {settings: 'configserver:.'}
+          add: {env: ['SPRING_CONFIG_IMPORT: configserver:{{server_url}}', 'SPRING_CLOUD_CONFIG_URI: {{server_url}}']}
+        - add: {env: 'SPRING_CLOUD_CONFIG_URI: {{server_url}}'}
+
+    # A variable such as CART_SERVICE_ADDR that names another service gets the address of that service.
+    - when: project.several
+      set: {texts: '{{source}}{{settings}}'}
+      then:
+        - each: {texts: '["''.{]([A-Z][A-Z0-9_]*_(ADDR|ADDRESS|URL))\b'}
+          add: {addresses: '{{1}}'}
+        - each: {addresses: '^(.*)_([A-Z]+)$'}
+          set: {variable: '{{1}}_{{2}}', wanted: '{{1|name}}', scheme: ''}
+          unless: {provided: '^{{variable}}$'}
+          replace: [wanted, '-', '-?']
+          when: {project.names: '^({{wanted}}(-?service)?)$'}
+          then:
+            - set: {other: '{{1}}'}
+              unless: {other: '^{{name}}$'}
+              add: {needs: '{{other}}', provided: '{{variable}}'}
+              why: 'It reads {{variable}}, which gets the address of {{other}}.'
+              first:
+                - when: {variable: '^{{other|upper}}_URL$'}
+                - when: {variable: '_URL$'}
+                  add: {env: '{{variable}}: http://${{{other|upper}}_HOST}:${{{other|upper}}_PORT}'}
+                - add: {env: '{{variable}}: ${{{other|upper}}_HOST}:${{{other|upper}}_PORT}'}
+
+    # Keys that only the application itself uses are generated. The user stores the other required values.
+    - load: {example: '.env{,.example,.sample,.template,.dist}'}
+      add: {provided: [PORT, HOST, HOME, PATH, NODE_ENV, DATABASE_URL, REDIS_URL]}
+      then:
+        - unless: django
+          each: {source: '(env\.|environ\.get\(["'']|environ\[["'']|[gG]etenv\(["''])(SECRET_KEY|(JWT|SESSION|COOKIE|AUTH|NEXTAUTH)_(SECRET|KEY|SECRET_KEY))\b'}
+          set: {variable: '{{2}}'}
+          add: {secrets: '{{owner}}/{{variable|name}}', env: '{{variable}}: secret:{{owner}}/{{variable|name}}', provided: '{{variable}}'}
+          why: 'It reads {{variable}}, which gets a generated secret.'
+        - each: {required: '(.+)'}
+          set: {variable: '{{1}}', secret: '{{project.id}}/{{1|name}}'}
+          unless: {provided: '^{{variable}}$', variable: '^(SPRING_DATA|EUREKA_|CONSUL_|ZOOKEEPER_)'}
+          add: {env: '{{variable}}: secret:{{secret}}', provided: '{{variable}}', steps: 'Set the required variable {{variable}}: flotilla secret set {{secret}}'}
+        - each: {example: '^(export )?([A-Z][A-Z0-9_]*) *='}
+          add: {mentioned: '{{2}}'}
+        - each: {mentioned: '(.+)'}
+          unless: {provided: '^{{1}}$'}
+          add: {optional: '{{1}}'}
+        - when: optional
+          unless: process
+          add: {steps: '{{name}} may need these variables under "env": {{optional|list}}'}
+
+- when: service
+  unless: {worker: '', is_private: ''}
+  add: {project.servers: '{{name}}'}
+  then:
+    - unless: entry_rank
+      first:
+        - when: {name: '(^|-)(gateway|proxy|nginx)$'}
+          set: {entry_rank: '1', entry_reason: its name is that of a gateway}
+        - when: {name: '(^|-)(front-?end|web|webapp|www|ui|client|site)$'}
+          set: {entry_rank: '2', entry_reason: its name is that of a front end}
+        - when: is_front_end
+          set: {entry_rank: '3', entry_reason: it is the only front end}
+        - when: {name: '(^|-)(api|app|server)$'}
+          set: {entry_rank: '4', entry_reason: its name is that of the main server}
+        - unless: protocol
+          set: {entry_rank: '5', entry_reason: it is the only HTTP server}
+        - set: {entry_rank: '6', entry_reason: it is the only server}
+    - add: {'project.rank_{{entry_rank}}': '{{name}}'}
+
+- when: is_top
+  unless: process
+  first:
+    - when: {project.entry: '', project.names: '^{{project.entry}}$'}
+      set: {project.entry_reason: '--entry names it'}
+    - when: project.entry
+      set: {project.error: '--entry: the project has no service "{{project.entry}}". Its services are: {{project.names|list}}.'}
+    - set: {ranks: '123456'}
+      each: {ranks: '(.)'}
+      unless: project.entry
+      when: {'project.rank_{{1}}': '\`((.|\n)+)'}
+      default: {project.entry: '{{1}}'}
+  then:
+    - when: {project.entry: '\n'}
+      set: {project.error: "Several services could be the public entry point: {{project.entry|list}}.\nChoose one with: flotilla init --entry SERVICE"}
+
+- when: {service: '', project.entry: '^{{name}}$'}
+  then:
+    - when: worker
+      set: {project.error: '--entry: {{name}} is a worker, which has no port for a route.'}
+    - first: [{when: project.host, set: {route: '{{project.host}}'}}, {set: {route: /*}}]
+    - when: project.entry_reason
+      set: {entry_reason: '{{project.entry_reason}}'}
+    - when: project.several
+      why: 'It is the entry point and gets the route, because {{entry_reason}}.'
+    # A static site cannot pass on requests as its development server does, so that path gets a route to the API.
+    - when: site
+      first:
+        - when: {config: 'proxy *: *\{[[:space:]]*["'']\^?(/[A-Za-z0-9_/-]*[A-Za-z0-9])'}
+          set: {project.api_path: '{{1}}'}
+        - when: {package: '^proxy=http'}
+          set: {project.api_path: /api}
+        - when: project.several
+          add: {steps: '{{name}} runs in the browser: give each service that it calls a "route"'}
+
+- when: service
+  unless: [route, worker, site, is_private]
+  add: {project.back_ends: '{{name}}'}
+
+- when: service
+  unless: [route, worker]
+  first:
+    - when: is_private
+      why: '{{is_private}}'
+    - when: {project.api_path: '', project.back_ends: '\`{{name}}\'''}
+      set: {route: '{{project.host}}{{project.api_path}}/*'}
+      why: 'The development server of {{project.entry}} passes {{project.api_path}} to it, so that path gets a route.'
