@@ -298,8 +298,9 @@ def spring_exporters_need_no_token_and_name_their_instance() -> None:
         target = url.removeprefix(f"http://{HOST}:{PORTS[1]['otlp_http']}")
         check(post("otlp_http", target, body).status in (200, 202), url)
         equal(post("otlp_http", target.replace("sender=spring", "sender=other"), b"[]").status, 401)
-    wait_until("all spans are stored", lambda: len(spans("boot")) == len(many) + 4)
-    equal({(span["instance"], span["release"]) for span in spans("boot")}, {(given["INSTANCE"], "1")})
+    wait_until("all spans are stored", lambda: len(spans("spring")) == len(many) + 4)
+    equal({(span["instance"], span["release"]) for span in spans("spring")}, {(given["INSTANCE"], "1")})
+    equal(spans("boot"), [])
 
 
 def with_acls_sending_and_reading_need_their_permissions() -> None:

@@ -31,9 +31,10 @@ static enum err encode_labels_with_origin(struct bytes labels, const struct span
                                           struct buf *to)
 {
     /* Of two labels with one name, the first one that has a value counts. */
-    struct label list[BATCH_LABELS_MAX + 3] = {{BYTES_LITERAL("instance"), origin->instance},
+    struct label list[BATCH_LABELS_MAX + 4] = {{LABEL_SERVICE, origin->service},
+                                               {BYTES_LITERAL("instance"), origin->instance},
                                                {BYTES_LITERAL("release"), origin->release}};
-    size_t count = 2;
+    size_t count = 3;
     while (count < COUNT_OF(list) && labels_next(&labels, &list[count])) {
         count++;
     }

@@ -91,9 +91,10 @@ void span_write(struct batch_writer *writer, const struct span *span);
 struct span_origin {
     struct bytes instance;
     struct bytes release;
+    struct bytes service; /* replaces the name that the application has given itself */
 };
 
-/* Sets the labels "instance" and "release" of all streams in a complete batch of spans, which
+/* Sets the labels of `origin` in all streams in a complete batch of spans, which
  * begins at offset `start`. Returns ERR_TOO_LARGE if the batch or a label set becomes too large. */
 ERR_CHECKED enum err span_set_origin(struct buf *batch, size_t start,
                                      const struct span_origin *origin);

@@ -598,10 +598,13 @@ static void begin_push(const struct web_ask *web_request, enum otlp_signal signa
     }
     push->is_json = telemetry_is_json(request);
     if (signal == OTLP_TRACES || push->frontend->api == TELEMETRY_API_ZIPKIN) {
-        push->origin =
-            (struct span_origin){query_value(request, "instance"), query_value(request, "release")};
+        push->origin = (struct span_origin){.instance = query_value(request, "instance"),
+                                            .release = query_value(request, "release")};
     }
     identify_service(push, web_request);
+    if (push->origin.instance.len > 0) {
+        push->origin.service = push->service.name;
+    }
     push->until = loop_now(request->server->loop) + PUSH_BODY_TIME;
     push->sender =
         (struct ingest_sender){.name = sender_name_for_quota(web_request->frontend->web, request),
