@@ -125,9 +125,10 @@ static enum err describe_certificate(const json_t *row, struct buf *to)
     }
     return buf_printf(to,
                       "  certificate: NOT ISSUED, so HTTPS does not work yet: %s\n    %s\n"
-                      "  this error is from the latest attempt; the next is at %.19sZ\n"
+                      "  this error is from the latest attempt; the next is at %.19sZ%s\n"
                       "  to try again at once: flotilla certificate rm %s\n",
-                      cause, error, client_text(row, "next_try"), name);
+                      cause, error, client_text(row, "next_try"),
+                      is_by_http ? ", or when the DNS records change" : "", name);
 }
 
 static enum err describe_url(const struct cli_route_urls *urls, const struct net_addr *listener,

@@ -84,7 +84,7 @@ static enum err generate_and_encode_account_key(const struct due_certificate_sca
 static void begin_dns_order(struct certificate_order_controller *orders)
 {
     if (orders->scan.rules.has_dns_command && orders->scan.dns_due.name.len > 0) {
-        orders_attempt_begin(orders, &orders->scan.dns_due, true);
+        (void)orders_attempt_begin(orders, &orders->scan.dns_due, true);
     }
 }
 
@@ -110,8 +110,9 @@ static void begin_leader_orders(struct certificate_order_controller *orders)
     } else {
         begin_dns_order(orders);
         for (size_t i = 0; i < scan->due_count; i++) {
-            orders_attempt_begin(orders, &scan->due[i], false);
+            (void)orders_attempt_begin(orders, &scan->due[i], false);
         }
+        orders_watch_update(orders);
         if (scan->obsolete.len > 0) {
             CHECK_OK(certificate_remove_encode(scan->obsolete, CERTIFICATE_ACME, &command));
             propose_command(orders, CERTIFICATE_CMD_REMOVE, buf_bytes(&command));
@@ -224,14 +225,24 @@ static void open_orders_controller(struct controller *controller)
     orders_scan_soon(CONTAINER_OF(controller, struct certificate_order_controller, controller));
 }
 
-static void on_dns_closed(void *self, struct bytes error)
+static void on_resolver_closed(void *self)
 {
     struct certificate_order_controller *orders = self;
-    (void)error;
     if (orders->fetcher != NULL) {
         url_fetcher_close(orders->fetcher, controller_end, &orders->controller);
     } else {
         controller_end(&orders->controller);
+    }
+}
+
+static void on_dns_closed(void *self, struct bytes error)
+{
+    struct certificate_order_controller *orders = self;
+    (void)error;
+    if (orders->watch.resolver != NULL) {
+        resolver_close(orders->watch.resolver, on_resolver_closed, orders);
+    } else {
+        on_resolver_closed(orders);
     }
 }
 
@@ -242,6 +253,7 @@ static void close_orders_controller(struct controller *controller)
     loop_timer_cancel(controller->loop, &orders->timer);
     node_look_stop(&orders->scan.read_job);
     orders_attempts_cancel(orders, true);
+    orders_watch_stop(orders);
     acme_key_free(orders->scan.account_key);
     arena_done(&orders->scan.arena);
     secret_box_wipe_plaintext(&orders->scan.eab_mac_key);

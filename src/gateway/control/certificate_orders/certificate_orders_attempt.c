@@ -488,13 +488,13 @@ static void copy_setting(struct buf *dest, struct bytes value)
     CHECK_OK(buf_append(dest, value));
 }
 
-void orders_attempt_begin(struct certificate_order_controller *orders,
+bool orders_attempt_begin(struct certificate_order_controller *orders,
                           const struct certificate *row, bool by_dns)
 {
     const struct acme_account_settings *settings = &orders->scan.settings;
     size_t slot = find_attempt_slot(orders, row->name, by_dns);
     if (slot == ORDERS_AT_ONCE) {
-        return;
+        return false;
     }
     const struct certificate claim = make_claim_row(orders, row, by_dns);
     struct certificate_order_attempt *attempt = mem_alloc(sizeof(*attempt));
@@ -522,4 +522,5 @@ void orders_attempt_begin(struct certificate_order_controller *orders,
     CHECK_OK(certificate_order_attempt_encode(&claim, row->next_try_ms, attempt->level,
                                               &attempt->command));
     propose_attempt_command(attempt, CERTIFICATE_CMD_TRY, on_claim_committed);
+    return true;
 }

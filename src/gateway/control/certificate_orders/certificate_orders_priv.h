@@ -8,12 +8,14 @@
 #include "mem/mem.h"
 #include "process/capture.h"
 #include "renewal/renewal.h"
+#include "resolver/resolver.h"
 #include "url_fetch/url_fetch.h"
 
 #define ORDERS_CALLER (&(const struct node_call){.principal = BYTES_LITERAL("system:certificates")})
 
 enum {
     ORDERS_AT_ONCE = 4,
+    ORDERS_WATCHED_MAX = 64,            /* further hosts wait for their backoff */
     ORDERS_DUE_MAX = 2 * ORDERS_AT_ONCE /* the hosts of running attempts may be among them */
 };
 
@@ -46,6 +48,9 @@ struct due_certificate_scan {
     /* The HTTP-01 hosts that have been due the longest, in that order, without chains and keys. */
     struct certificate due[ORDERS_DUE_MAX];
     size_t due_count;
+    /* The HTTP-01 hosts whose last validation has failed, in the same form. */
+    struct certificate unvalidated[ORDERS_WATCHED_MAX];
+    size_t unvalidated_count;
     /* The DNS-01 host that has been due the longest. Its name is empty if there is none, or if a
      * node is running such an order. */
     struct certificate dns_due;
@@ -71,6 +76,25 @@ struct dns_challenge_state {
     struct captured_process capture;
 };
 
+/* A host of `unvalidated`. A free entry is zeroed. */
+struct watched_host {
+    struct certificate_order_controller *orders;
+    char name[CERTIFICATE_NAME_MAX + 1];
+    struct resolver_lookup lookup;
+    bool is_resolving;
+    bool is_known;      /* a lookup has ended */
+    bool is_changed;    /* the addresses have changed since the last early order */
+    uint64_t addresses; /* hash of the last addresses that were found; 0 if there were none */
+    uint32_t early_orders;
+    clk_ns ordered_at;
+};
+
+struct host_watch {
+    struct resolver *resolver; /* NULL until the first lookup */
+    struct loop_timer timer;
+    struct watched_host hosts[ORDERS_WATCHED_MAX];
+};
+
 struct certificate_order_attempt;
 
 /* The controller. It belongs to the controller thread, except for `scan` while a scan runs. */
@@ -81,6 +105,7 @@ struct certificate_order_controller {
     struct certificate_order_attempt *attempts[ORDERS_AT_ONCE]; /* NULL for a free slot */
     struct list unfinished; /* the resumable orders of failed attempts, at most one per host */
     struct dns_challenge_state dns;
+    struct host_watch watch;
     struct loop_timer timer;
     bool is_soon; /* the timer is set for a scan after a change */
     bool is_scanning;
@@ -101,6 +126,13 @@ void orders_scan_later(struct certificate_order_controller *orders);
 /* Implements node_look.look for a struct due_certificate_scan. */
 void orders_scan_run(struct node_look *read_job, struct table_txn *txn);
 
+/* certificate_orders_watch.c */
+/* Follows the `unvalidated` hosts of the finished scan, and begins an attempt for those whose DNS
+ * records have changed. Only the leader may call it. */
+void orders_watch_update(struct certificate_order_controller *orders);
+/* Cancels the lookups. The resolver stays open. */
+void orders_watch_stop(struct certificate_order_controller *orders);
+
 /* certificate_orders_dns.c; `done` may be called before these functions return. */
 /* Runs the command to publish `value` for `host`. No other record may exist. */
 void orders_dns_publish_txt_record(struct dns_challenge_state *dns, const char *host,
@@ -118,8 +150,9 @@ void orders_dns_close(struct dns_challenge_state *dns, void (*done)(void *self, 
  * certificate_keys_encrypt. */
 ERR_CHECKED enum err orders_encrypt_key(struct certificate_key_encryptor *keys, struct bytes name,
                                         const struct acme_key *key, struct buf *to);
-/* Begins an attempt for a row of the finished scan, unless its host has one or no slot is free. */
-void orders_attempt_begin(struct certificate_order_controller *orders,
+/* Begins an attempt for a row of the finished scan. Returns false if its host has one, or if no
+ * slot is free. */
+bool orders_attempt_begin(struct certificate_order_controller *orders,
                           const struct certificate *row, bool by_dns);
 /* Cancels the attempts and forgets unfinished orders. Unless `all` is set, the attempts that use
  * DNS or are committing their result continue. */

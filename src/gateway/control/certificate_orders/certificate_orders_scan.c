@@ -281,6 +281,10 @@ static enum err record_host_if_order_due(struct host_scan_state *pass,
                               ? row.next_try_ms
                               : renewal_next_attempt_time_ms(&row, is_usable, scan->settings_ms);
     pass->is_dns_busy = pass->is_dns_busy || is_held;
+    if (host->method == RENEWAL_HTTP && bytes_eq_str(row.reason, "acme_challenge_failed") &&
+        scan->unvalidated_count < ORDERS_WATCHED_MAX) {
+        scan->unvalidated[scan->unvalidated_count++] = row;
+    }
     if (due_ms > now_ms) {
         scan->next_ms = min_u64(scan->next_ms, due_ms);
     } else if (host->method == RENEWAL_HTTP) {
@@ -316,6 +320,9 @@ static enum err find_due_and_obsolete(struct host_scan_state *pass)
     for (size_t i = 0; i < scan->due_count; i++) {
         copy_renewal_state_to_arena(scan, &scan->due[i]);
     }
+    for (size_t i = 0; i < scan->unvalidated_count; i++) {
+        copy_renewal_state_to_arena(scan, &scan->unvalidated[i]);
+    }
     scan->dns_due.name.len = pass->is_dns_busy ? 0 : scan->dns_due.name.len;
     copy_renewal_state_to_arena(scan, &scan->dns_due);
     return ERR_OK;
@@ -336,7 +343,7 @@ void orders_scan_run(struct node_look *read_job, struct table_txn *txn)
     scan->rules.now = (struct renewal_cluster_and_wall_time){clk_cluster_ms(), clk_wall_ms()};
     scan->settings = (struct acme_account_settings){0};
     scan->settings_changed = false;
-    scan->due_count = 0;
+    scan->due_count = scan->unvalidated_count = 0;
     scan->dns_due = (struct certificate){0};
     scan->obsolete = scan->excess = scan->deferred = bytes_of(NULL, 0);
     scan->next_ms = UINT64_MAX;
