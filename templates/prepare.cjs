@@ -29,7 +29,11 @@ async function findNode(machine) {
   try {
     [archive, sums] = await Promise.all([download(`${name}.tar.gz`), download('SHASUMS256.txt')]);
   } catch (error) {
-    console.warn(`Warning: cannot download ${name} from ${MIRROR}: ${error.cause?.message || error.message}. The nodes use their own Node.js.`);
+    const problem = `cannot download ${name} from ${MIRROR}: ${error.cause?.message || error.message}`;
+    if (/\bnode=none\b/.test(process.env.FLOTILLA_RUNTIMES ?? '')) {
+      throw new Error(`A node has no Node.js, and this machine ${problem}. Install nodejs on the nodes, or set NODEJS_ORG_MIRROR.`, { cause: error });
+    }
+    console.warn(`Warning: ${problem}. The nodes use their own Node.js, which may be older.`);
     return null;
   }
   if (!sums.includes(`${crypto.createHash('sha256').update(archive).digest('hex')}  ${name}.tar.gz`)) {

@@ -180,6 +180,10 @@ def main() -> None:
     parser.add_argument("versions", nargs="+", help="the Python versions that the nodes may have")
     parser.add_argument("--with", dest="extra", nargs="*", default=[], help="packages to add to the project's own")
     options = parser.parse_args()
+    on_nodes = re.findall(r"\bpython=(none|3\.\d+)", os.environ.get("FLOTILLA_RUNTIMES", ""))
+    if "none" in on_nodes:
+        sys.exit("A node has no python3, which starts the service. Install the package python3 on the nodes, and deploy again.")
+    options.versions = list(dict.fromkeys([*options.versions, *on_nodes]))
     enter_environment()
     shutil.rmtree(BUILD, ignore_errors=True)
     VENDOR.mkdir(parents=True)
@@ -200,6 +204,8 @@ def main() -> None:
     for machine, version, missing, error in incomplete:
         if bundle_python(uv, version, machine):
             print(f"The project cannot be installed for Python {missing}, so the release includes Python {version}.")
+        elif set(on_nodes) & set(missing.split(", ")):
+            sys.exit(f"{error}\nThe release would not run on the nodes, which have Python {', '.join(on_nodes)}. Install Python {version} on them.")
         else:
             print(f"{error}\nWarning: the release does not run on nodes with Python {missing}.")
 

@@ -35,7 +35,9 @@ class=$(find "$2" -name '*.class' -print -quit 2>/dev/null || true)
 version=17
 [ -z "$class" ] || version=$(($(od -An -j7 -N1 -tu1 "$class") - 44))
 echo $version >"$build/java-version"
-[ $version -gt 17 ] || exit 0
+# The oldest Java on the nodes: 0 if one has none, and empty if they do not tell.
+oldest=$(echo "${FLOTILLA_RUNTIMES:-}" | tr ' ' '\n' | sed -n 's/^java=none$/0/p; s/^java=\([0-9]\)/\1/p' | sort -n | head -n 1)
+[ $version -gt 17 ] || [ $version -gt "${oldest:-17}" ] || exit 0
 
 bin=${JAVA_HOME:+$JAVA_HOME/bin/}
 case " ${FLOTILLA_ARCHITECTURES:-$(uname -m)} " in
@@ -50,4 +52,8 @@ case " ${FLOTILLA_ARCHITECTURES:-$(uname -m)} " in
         exit 0
     fi
 esac
+if [ $version -gt "${oldest:-$version}" ]; then
+    echo "The project needs Java $version, which a node lacks, and this machine cannot add it to the release. Install it on the nodes." >&2
+    exit 1
+fi
 echo "Warning: the release includes no Java runtime, so the nodes need Java $version or later." >&2

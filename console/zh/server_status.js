@@ -2,6 +2,7 @@
 
 export const status = {
   /* Probes and health checks */
+  'verify_route: {0:probe}': '上线验证（verify_route）：{0}',
   'ready: {0:probe}': '就绪探针：{0}',
   'live: {0:probe}': '存活探针：{0}',
   'The instance is in maintenance mode: {0:text}': '实例处于维护模式：{0}',
@@ -113,6 +114,8 @@ export const status = {
 export const probe = {
   'nothing is listening on {0} ($HOST:$PORT)': '没有进程监听 {0}（$HOST:$PORT）',
   'GET {0} returned status {1} (Host: {2}; to change it, set the probe\'s "host")': 'GET {0} 返回状态码 {1}（Host 为 {2}，可通过探针的 host 修改）',
+  'GET {0} returned status {1} (Host: {2}; to change it, set the probe\'s "host"): {3}': 'GET {0} 返回状态码 {1}（Host 为 {2}，可通过探针的 host 修改）：{3}',
+  'GET {0} returned status {1}: {2}': 'GET {0} 返回状态码 {1}：{2}',
   'GET {0} returned status {1}': 'GET {0} 返回状态码 {1}',
   'GET {0} at {1}: {2:term}': '向 {1} 请求 GET {0}：{2}',
   'cannot connect to {0}: {1:term}': '无法连接 {0}：{1}',

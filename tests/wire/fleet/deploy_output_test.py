@@ -13,7 +13,7 @@ import time
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / "lib"))
 from fleet_rig import AT_ONCE, RUN, Fleet  # noqa: E402
-from rig import check, die_with_parent, run_cases  # noqa: E402
+from rig import check, die_with_parent, run_cases, wait_until  # noqa: E402
 
 PROGRAM = pathlib.Path(sys.argv[1]).resolve()
 fleet = None
@@ -48,7 +48,16 @@ def read_until(arguments: list, pattern: bytes, ends: tuple) -> None:
 
 def a_failed_start_shows_its_output_once() -> None:
     out = deploy("crash", 1, run="echo first $$; echo second; exit 3", scale=2, rollout={"fail": {"restarts": 2}})
-    check(out.count("first") == 1 and out.count("| second") == 1 and out.endswith("exited with code 3\n"), out)
+    check(out.count("first") == 1 and out.count("| second") == 1 and out.endswith("exited with code 3: second\n"), out)
+
+
+def a_failure_names_its_error_without_colours() -> None:
+    trace = r"""for i in $(seq 200); do echo "  File \"layer_$i.py\", line 1, in f"; done; printf '\033[31mKeyError\033[0m: KEY\n'; exit 1"""
+    out = deploy("migration", 1, run="sleep 600", listen="none", release=trace)
+    check(out.endswith("exited with code 1: KeyError: KEY\n") and "[31m" not in out and out.count("| KeyError: KEY") == 1, out)
+    status = [PROGRAM, "status", "--addr", f"127.0.0.1:{fleet.any().http}"]
+    out = wait_until("status lists the release", lambda: "of migration" in (text := subprocess.run(status, capture_output=True, text=True).stdout) and text)
+    check("KeyError: KEY" in out and "layer_" not in out, out)
 
 
 def an_instance_that_never_listens_shows_its_output_too() -> None:
@@ -65,7 +74,7 @@ def a_canary_shows_its_time_and_what_it_waits_for() -> None:
                rb"\n  step 1 of 1 at 5%: waiting for 50 requests; without them, continues in 5\w+\n", os.pipe())
 
 
-CASES = [a_failed_start_shows_its_output_once, an_instance_that_never_listens_shows_its_output_too,
+CASES = [a_failed_start_shows_its_output_once, a_failure_names_its_error_without_colours, an_instance_that_never_listens_shows_its_output_too,
          a_canary_shows_its_time_and_what_it_waits_for]
 
 if __name__ == "__main__":

@@ -46,5 +46,6 @@ rows = {
   'wire_spawner': {'tags': ['smoke']},
   'wire_startup': {'timeout': 600},
   'wire_usage': {},
+  'wire_verify_route': {},
   'wire_volume': {'timeout': 600},
 }

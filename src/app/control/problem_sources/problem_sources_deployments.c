@@ -12,6 +12,7 @@
 #include "lifecycle/lifecycle_worker.h"
 #include "manifest/manifest_scratch.h"
 #include "member/member.h"
+#include "stack_trace/stack_trace.h"
 #include "volume/volume.h"
 
 #include <stdio.h>
@@ -235,7 +236,7 @@ static enum err tally_instance_health(void *context, const struct fleet_row *row
             of->start_status = report->text;
         }
     } else if (!is_gone && report->text.len > 0) {
-        of->failure = report->text;
+        of->failure = stack_trace_find_error(report->text);
     }
     return ERR_OK;
 }
@@ -279,6 +280,13 @@ static void report_service_down_or_degraded(const struct deployment_problem_scan
 
 /* ---- releases and runs ----------------------------------------------------------------------- */
 
+/* A reason that is too long for a problem quotes output, whose error is in the first line. */
+static struct bytes shorten_reason(struct bytes reason)
+{
+    return reason.len > PROBLEM_VALUE_MAX ? bytes_of(reason.data, bytes_find(reason, '\n'))
+                                          : reason;
+}
+
 /* Returns how long the manifest lets the current phase last without progress. */
 static clk_ms release_phase_time_limit_ms(const struct deployment_problem_scan *of,
                                           const struct fleet_release *release)
@@ -310,7 +318,7 @@ static void find_rollout_problems(const struct deployment_problem_scan *of,
     struct problem problem = {.since_ms = release->phase_ms,
                               .params = {PROBLEM_NUMBER("release", row->number),
                                          PROBLEM_STRING("phase", FLEET_PHASE_NAMES[release->phase]),
-                                         PROBLEM_BYTES("detail", release->reason)}};
+                                         PROBLEM_BYTES("detail", shorten_reason(release->reason))}};
     if (release->phase == FLEET_FAILED || release->phase == FLEET_ROLLED_BACK) {
         problem.code =
             release->phase == FLEET_FAILED ? PROBLEM_RELEASE_FAILED : PROBLEM_RELEASE_ROLLED_BACK;
@@ -337,10 +345,11 @@ static enum err find_failed_job_run(const struct deployment_problem_scan *of)
         }
         if (row.run.state == FLEET_RUN_FAILED) {
             add_service_problem(
-                of, &(struct problem){.code = PROBLEM_JOB_FAILED,
-                                      .since_ms = row.run.state_ms,
-                                      .params = {PROBLEM_NUMBER("run", number),
-                                                 PROBLEM_BYTES("detail", row.run.reason)}});
+                of, &(struct problem){
+                        .code = PROBLEM_JOB_FAILED,
+                        .since_ms = row.run.state_ms,
+                        .params = {PROBLEM_NUMBER("run", number),
+                                   PROBLEM_BYTES("detail", shorten_reason(row.run.reason))}});
             break;
         }
     }

@@ -51,9 +51,10 @@ struct deploy_command {
     const struct doc *block;  /* the environment's overrides; NULL if there are none */
     bool is_several;          /* the file has the key `services` */
     json_t *deployed; /* for a project: the cluster's services before the command; otherwise NULL */
-    /* the `prepare` commands that ran last, and the architectures that they were given */
+    /* the `prepare` commands that ran last, and what they were told about the nodes */
     struct shape_list prepared;
     char prepared_for[CLI_FLEET_PATH_MAX];
+    char prepared_runtimes[CLI_FLEET_PATH_MAX];
 };
 
 /* ---- cli_deploy_load.c ----------------------------------------------------------------------- */
@@ -93,9 +94,10 @@ int cli_deploy_reuse_releases(struct deploy_command *d);
 /* ---- cli_deploy_image.c ---------------------------------------------------------------------- */
 
 /* Writes the architectures of the nodes that may run the service, with the commonest first, such as
- * "x86_64 aarch64". */
+ * "x86_64 aarch64". `runtimes` gets the versions that occur on them, such as "java=17 java=none ",
+ * as far as they are known. */
 int cli_deploy_find_architectures(const struct deploy_service_definition *s,
-                                  char dest[CLI_FLEET_PATH_MAX]);
+                                  char dest[CLI_FLEET_PATH_MAX], char runtimes[CLI_FLEET_PATH_MAX]);
 /* Fetches or builds the service's image and uploads it. Adds `image_blobs` and the image's
  * architecture to `s->json`. */
 int cli_deploy_resolve_image(const struct deploy_command *d, struct deploy_service_definition *s);

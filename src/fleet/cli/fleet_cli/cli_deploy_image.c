@@ -3,6 +3,7 @@
 #include "fleet_cli/cli_deploy.h"
 #include "image/image.h"
 #include "level/level.h"
+#include "runtimes/runtimes.h"
 #include "text/text.h"
 
 #include <stdio.h>
@@ -15,7 +16,8 @@ struct node_architectures {
     char names[8][IMAGE_PLATFORM_MAX];
     size_t nodes[8];
     size_t count;
-    bool is_required; /* the service file names the only kind */
+    bool is_required;                  /* the service file names the only kind */
+    char runtimes[CLI_FLEET_PATH_MAX]; /* see cli_deploy_find_architectures */
 };
 
 static void count_architecture(struct node_architectures *architectures, struct bytes name)
@@ -33,6 +35,21 @@ static void count_architecture(struct node_architectures *architectures, struct 
         memcpy(architectures->names[at], architectures->names[0], IMAGE_PLATFORM_MAX);
         architectures->nodes[at] = architectures->nodes[0]++;
         CHECK_OK(bytes_to_cstr(name, architectures->names[0], IMAGE_PLATFORM_MAX));
+    }
+}
+
+static void collect_runtimes(struct node_architectures *architectures, struct bytes labels)
+{
+    char *list = architectures->runtimes;
+    for (struct bytes label; text_next_item(&labels, &label);) {
+        char item[CLI_FLEET_TEXT_MAX];
+        if (bytes_has_prefix(label, BYTES_LITERAL(RUNTIMES_LABEL))) {
+            (void)snprintf(item, sizeof(item), "%.*s ",
+                           BYTES_PRINT(bytes_from(label, strlen(RUNTIMES_LABEL))));
+            if (strstr(list, item) == NULL && strlen(list) + strlen(item) < CLI_FLEET_PATH_MAX) {
+                memcpy(list + strlen(list), item, strlen(item) + 1);
+            }
+        }
     }
 }
 
@@ -54,6 +71,7 @@ static void count_node_if_eligible(struct node_architectures *architectures,
     if (machine.len > 0 && matches >= m->place.require.count &&
         client_text(node, "refusal")[0] == '\0') {
         count_architecture(architectures, machine);
+        collect_runtimes(architectures, bytes_of_str(client_text(node, "labels")));
     }
 }
 
@@ -76,16 +94,18 @@ static int find_node_architectures(const struct deploy_service_definition *s,
     /* Nodes publish their labels only once the cluster has a service. */
     if (architectures->count == 0) {
         count_architecture(architectures, bytes_of_str(client_text(answer, "arch")));
+        collect_runtimes(architectures, bytes_of_str(client_text(answer, "runtimes")));
     }
     json_decref(answer);
     return CLIENT_OK;
 }
 
 int cli_deploy_find_architectures(const struct deploy_service_definition *s,
-                                  char dest[CLI_FLEET_PATH_MAX])
+                                  char dest[CLI_FLEET_PATH_MAX], char runtimes[CLI_FLEET_PATH_MAX])
 {
     struct node_architectures architectures = {0};
     CLIENT_TRY(find_node_architectures(s, &architectures));
+    memcpy(runtimes, architectures.runtimes, CLI_FLEET_PATH_MAX);
     dest[0] = '\0';
     for (size_t i = 0; i < architectures.count; i++) {
         const size_t len = strlen(dest);

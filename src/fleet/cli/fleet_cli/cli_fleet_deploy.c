@@ -10,6 +10,7 @@
 #include "upload/upload.h"
 #include "upload/upload_permissions.h"
 #include "upload/upload_prepare.h"
+#include "url_check/url_check.h"
 
 #include <stdio.h>
 
@@ -201,21 +202,25 @@ static int run_prepare_commands(struct deploy_command *d, const struct deploy_se
 {
     const struct shape_list *commands = &s->manifest.prepare;
     char architectures[CLI_FLEET_PATH_MAX];
+    char runtimes[CLI_FLEET_PATH_MAX];
     char dir[PATH_MAX];
     if (commands->count == 0 || s->source != NULL) {
         return CLIENT_OK;
     }
-    CLIENT_TRY(cli_deploy_find_architectures(s, architectures));
-    if (have_same_items(commands, &d->prepared) && strcmp(architectures, d->prepared_for) == 0) {
+    CLIENT_TRY(cli_deploy_find_architectures(s, architectures, runtimes));
+    if (have_same_items(commands, &d->prepared) && strcmp(architectures, d->prepared_for) == 0 &&
+        strcmp(runtimes, d->prepared_runtimes) == 0) {
         return CLIENT_OK;
     }
     d->prepared = *commands;
     memcpy(d->prepared_for, architectures, sizeof(architectures));
+    memcpy(d->prepared_runtimes, runtimes, sizeof(runtimes));
     /* not longer than the file's path */
     CHECK(cli_deploy_resolve_path(d, BYTES_LITERAL("."), dir));
     for (size_t i = 0; i < commands->count; i++) {
         print_prepare_command(s, "running", commands->at[i].name);
-        CLIENT_TRY(upload_prepare_run(&s->work.client, commands->at[i].name, dir, architectures));
+        CLIENT_TRY(upload_prepare_run(&s->work.client, commands->at[i].name, dir, architectures,
+                                      runtimes));
     }
     return CLIENT_OK;
 }
@@ -267,28 +272,67 @@ static bool has_earlier_pattern_of_host(const struct shape_list *route, size_t i
     return first < index;
 }
 
-/* Prints one URL for each host of each service. */
-static void print_service_urls(const struct deploy_command *d)
+/* Prints one URL for each host of the service. */
+static void print_service_urls(const struct deploy_service_definition *s,
+                               const struct cli_route_urls *urls)
 {
-    struct cli_route_urls urls = {0};
+    const struct shape_list *route = &s->manifest.route;
     struct buf text;
     buf_init(&text, DEPLOY_FILE_MAX);
-    for (const struct deploy_service_definition *s = d->services; s < d->services + d->count; s++) {
-        const struct shape_list *route = &s->manifest.route;
-        for (size_t i = 0; s->is_chosen && i < route->count; i++) {
-            if (urls.client == NULL) {
-                cli_route_urls_open(&urls, &d->work->client);
-            }
-            buf_clear(&text);
-            if (!has_earlier_pattern_of_host(route, i) &&
-                buf_printf(&text, "%s: ", s->name) == ERR_OK &&
-                cli_route_urls_describe(&urls, route->at[i].name, &text) == ERR_OK &&
-                text.data[text.len - 1] == '\n') {
-                cli_fleet_print_prefixed_lines(&s->work, "", buf_bytes(&text));
-            }
+    for (size_t i = 0; i < route->count; i++) {
+        buf_clear(&text);
+        if (!has_earlier_pattern_of_host(route, i) &&
+            buf_printf(&text, "%s: ", s->name) == ERR_OK &&
+            cli_route_urls_describe(urls, route->at[i].name, &text) == ERR_OK &&
+            text.data[text.len - 1] == '\n') {
+            cli_fleet_print_prefixed_lines(&s->work, "", buf_bytes(&text));
         }
     }
     buf_done(&text);
+}
+
+/* Without verify_route, the check changes no exit code, and wakes no service that scales to
+ * zero. */
+static int check_service_urls(const struct deploy_service_definition *s,
+                              const struct cli_route_urls *urls)
+{
+    const struct manifest *m = &s->manifest;
+    const bool is_required = m->rollout.verify;
+    bool works = true;
+    if (m->protocol == MANIFEST_H2 || (!is_required && m->scale.min == 0)) {
+        return CLIENT_OK;
+    }
+    for (size_t i = 0; i < m->route.count && works; i++) {
+        works = has_earlier_pattern_of_host(&m->route, i) ||
+                url_check_route(&s->work.client, urls, m->route.at[i].name, is_required);
+    }
+    return works || !is_required
+               ? CLIENT_OK
+               : client_next(CLIENT_FAILED,
+                             "the release is deployed, but its URL does not work; "
+                             "see flotilla logs %s",
+                             s->name);
+}
+
+static int print_and_check_urls(const struct deploy_command *d)
+{
+    const bool is_json = d->work->options.json;
+    struct cli_route_urls urls = {0};
+    int code = CLIENT_OK;
+    for (const struct deploy_service_definition *s = d->services; s < d->services + d->count; s++) {
+        if (!s->is_chosen || s->manifest.route.count == 0 ||
+            (is_json && !s->manifest.rollout.verify)) {
+            continue;
+        }
+        if (urls.client == NULL) {
+            cli_route_urls_open(&urls, &d->work->client);
+        }
+        if (!is_json) {
+            print_service_urls(s, &urls);
+        }
+        code = check_service_urls(s, &urls) == CLIENT_OK ? code : CLIENT_FAILED;
+    }
+    return code;
 }
 
 static int deploy_loaded_file(struct deploy_command *d)
@@ -308,10 +352,7 @@ static int deploy_loaded_file(struct deploy_command *d)
     }
     cli_deploy_warn_of_shared_users(d);
     const struct fleet_cli_options *options = fleet_options(d->work);
-    if (!options->check && !options->detach && !d->work->options.json) {
-        print_service_urls(d);
-    }
-    return CLIENT_OK;
+    return options->check || options->detach ? CLIENT_OK : print_and_check_urls(d);
 }
 
 int cli_fleet_deploy_file(const struct cli_work *work, const char *path, bool only_jobs,

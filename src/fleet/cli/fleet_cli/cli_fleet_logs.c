@@ -4,6 +4,7 @@
  * such as a test, the fallback is the tail of its output that is included in its status report. */
 #include "fleet_cli/fleet_cli.h"
 #include "logs_cli/logs_cli.h"
+#include "text/escape.h"
 
 #include <stdio.h>
 
@@ -69,10 +70,14 @@ json_t *cli_fleet_fetch_recent_logs(const struct client *client, const char *nam
  * text may have been truncated. */
 static bool text_ends_with_line(struct bytes text, struct bytes line)
 {
+    uint8_t *plain = mem_alloc(line.len + 1);
     text = text_trim(text);
-    line = text_trim(line);
+    line = text_trim(text_strip_escapes(line, plain));
     const size_t len = text.len < line.len ? text.len : line.len;
-    return len > 0 && bytes_eq(bytes_from(text, text.len - len), bytes_from(line, line.len - len));
+    const bool is_end =
+        len > 0 && bytes_eq(bytes_from(text, text.len - len), bytes_from(line, line.len - len));
+    mem_free(plain);
+    return is_end;
 }
 
 /* Fetches and prints the next page of the instance's output. Returns true if more lines may be

@@ -5,6 +5,7 @@
 #include "grid/grid.h"
 #include "json_in/json_in.h"
 #include "perimeter/perimeter.h"
+#include "runtimes/runtimes.h"
 #include "text/text.h"
 
 #include <stdio.h>
@@ -141,14 +142,15 @@ static int print_instances(const struct cli_work *work, const json_t *services)
     return cli_print_grid(work, &grid);
 }
 
-/* The labels of the tunnel are long, and of no use for placement. */
+/* The labels of the tunnel and of the runtimes are long, and of little use for placement. */
 static void add_labels_cell(struct grid *grid, const json_t *node)
 {
     struct bytes rest = bytes_of_str(client_text(node, "labels"));
     struct buf shown;
     buf_init(&shown, SIZE_MAX);
     for (struct bytes label; text_next_item(&rest, &label);) {
-        if (!perimeter_is_own_label(label)) {
+        if (!perimeter_is_own_label(label) &&
+            !bytes_has_prefix(label, BYTES_LITERAL(RUNTIMES_LABEL))) {
             CHECK_OK(buf_printf(&shown, "%s%.*s", shown.len > 0 ? "," : "", BYTES_PRINT(label)));
         }
     }

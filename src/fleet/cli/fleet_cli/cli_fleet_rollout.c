@@ -335,8 +335,8 @@ static void print_logged_output(const struct rollout_follower *f, struct bytes i
 }
 
 /* Prints the output that belongs to a failure, unless it was printed before. Returns the length of
- * the part of `reason` that remains to be printed. The reason for an exit quotes the output, and
- * the reason for a failed probe quotes the probe. */
+ * the part of `reason` that remains to be printed. The reason for an exit quotes the line with
+ * the error and then the output, and the reason for a failed probe quotes the probe. */
 static size_t print_failure_output(const struct rollout_follower *f, const char *reason)
 {
     static const char *const EXITS[] = {" exited with ", " was killed ", " ran out of memory"};
@@ -353,11 +353,12 @@ static size_t print_failure_output(const struct rollout_follower *f, const char 
             quotes_output || memmem(reason, summary, EXITS[i], strlen(EXITS[i])) != NULL;
     }
     if (quotes_output && text != NULL) {
-        if (!f->has_shown_output) {
+        if (!f->has_shown_output && reason[first_line] != '\0') {
             cli_fleet_print(f->work, "  last output of %.*s:", BYTES_PRINT(id));
-            cli_fleet_print_prefixed_lines(f->work, "    | ", bytes_of_str(text + strlen(": ")));
+            cli_fleet_print_prefixed_lines(f->work, "    | ",
+                                           bytes_of_str(reason + first_line + 1));
         }
-        return summary;
+        return first_line;
     }
     if (id.len > 0 && !f->has_shown_output) {
         print_logged_output(f, id);

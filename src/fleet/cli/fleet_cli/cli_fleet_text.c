@@ -1,6 +1,7 @@
 /* Formats API responses as human-readable text for the deployment commands. */
 #include "fleet_cli/fleet_cli.h"
 #include "logs_cli/logs_cli.h"
+#include "text/escape.h"
 
 #include <signal.h>
 #include <stdarg.h>
@@ -98,7 +99,9 @@ static void print_fleet_line(const struct cli_work *work, const char *before, st
         }
     }
     cli_logs_write_escaped(&to, bytes_of_str(before));
-    cli_logs_write_escaped(&to, text);
+    uint8_t *plain = mem_alloc(text.len + 1);
+    cli_logs_write_escaped(&to, text_strip_escapes(text, plain));
+    mem_free(plain);
     if (!work->options.json) {
         (void)printf("%.*s\n", BYTES_PRINT(buf_bytes(&line)));
         (void)fflush(stdout);

@@ -146,7 +146,7 @@ static const char *const KEYS[][2] = {
     {"scale.hold", "How long requests are queued while no instance is ready"},
     {"scale.held", "Maximum queued requests per node"},
     {"adaptive_rollout", "End each step as soon as its result is clear; flotilla deploy returns when monitoring begins"},
-    {"verify_route", "Require that a new release serves the path of its route without a 5xx, and that its URL works"},
+    {"verify_route", "Require that a new release serves the path of its route without a 5xx"},
     {"rollout.steps", "Canary steps (traffic percentage and duration), or none"},
     {"rollout.fail.errors", "Roll back if the error rate exceeds this"},
     {"rollout.fail.p99", "Roll back if the p99 latency exceeds this"},

@@ -106,7 +106,8 @@ static const struct cli_command COMMANDS[] = {
      "A file can list several services under \"services\"; \"after\" then gives their order.\n"
      "The cluster performs the rollout, so it continues after Ctrl-C or if the contacted node fails.\n"
      "--timeout applies only to responses; a release that cannot be placed fails at rollout.deadline.\n"
-     "Exit codes: 0 stable; 1 rejected, failed, rolled back or superseded; 3 no node is available.\n",
+     "With adaptive_rollout, the command returns when the release receives all traffic, as with --no-watch.\n"
+     "Exit codes: 0 deployed; 1 rejected, failed, rolled back or superseded; 3 no node is available.\n",
      "  flotilla deploy\n"
      "  flotilla deploy shop/flotilla.yaml --no-watch\n"
      "  flotilla deploy --only web,worker\n"

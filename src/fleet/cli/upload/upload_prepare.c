@@ -14,21 +14,24 @@ enum {
 };
 
 int upload_prepare_run(const struct client *client, struct bytes command, const char *dir,
-                       const char *architectures)
+                       const char *architectures, const char *runtimes)
 {
     struct err_note note = {{0}};
     char commonest[NAME_MAX];
     char all[PATH_MAX];
+    char versions[PATH_MAX];
     pid_t pid = 0;
     const struct bytes first = bytes_of(architectures, strcspn(architectures, " "));
     (void)snprintf(commonest, sizeof(commonest), "FLOTILLA_ARCH=%.*s",
                    BYTES_PRINT(image_architecture(first)));
     (void)snprintf(all, sizeof(all), "FLOTILLA_ARCHITECTURES=%s", architectures);
+    (void)snprintf(versions, sizeof(versions), "FLOTILLA_RUNTIMES=%s", runtimes);
     char *text = mem_alloc(command.len + 1);
     bytes_copy(text, command);
     const struct program_options shell = {.argv = (const char *const[]){"sh", "-c", text, NULL},
                                           .path = "/bin/sh",
-                                          .variables = (const char *const[]){commonest, all, NULL},
+                                          .variables =
+                                              (const char *const[]){commonest, all, versions, NULL},
                                           .cwd = dir,
                                           .output = STDERR_FILENO,
                                           .inherits_descriptors = true};

@@ -8,6 +8,6 @@
  * $FLOTILLA_ARCH to the first of them as images name it. Its output goes to standard error. Prints
  * why it failed, if it did. Returns the program's exit code. */
 int upload_prepare_run(const struct client *client, struct bytes command, const char *dir,
-                       const char *architectures);
+                       const char *architectures, const char *runtimes);
 
 #endif

@@ -68,6 +68,7 @@ static void open_supervisor(struct controller *controller)
     controller_watch(controller, CATALOG_GROUP, TABLE_CHECKS, bytes_of(NULL, 0),
                      supervisor_on_registry_change);
     load_report_set_cpu_meter(s->deps.reporter, supervisor_measure_usage, s);
+    supervisor_reports_open(s);
     supervisor_names_open(s);
     supervisor_volumes_open(s);
     s->exec = (struct tunnel_handler){.kind = EXEC_TUNNEL_KIND, .open = supervisor_exec_open};

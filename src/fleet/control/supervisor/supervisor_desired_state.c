@@ -158,6 +158,11 @@ static void apply_assignment_and_report(struct supervised_instance *it, struct t
     if (it->lifecycle.manifest == NULL) {
         load_instance_manifest(it, txn);
     }
+    struct fleet_row row;
+    it->is_on_trial = it->manifest.rollout.verify &&
+                      fleet_get_row(txn, FLEET_RELEASE, bytes_of_str(it->key.name),
+                                    instance->release, &row) == ERR_OK &&
+                      row.release.phase == FLEET_PLACING;
 }
 
 struct desired_state_scan {

@@ -188,6 +188,9 @@ struct supervised_instance {
 
     struct supervised_probe probes[LIFECYCLE_PROBES];
     bool is_starting;
+    bool is_on_trial;       /* true while the instance's release is in the phase FLEET_PLACING */
+    bool is_verified;       /* true once the request of verify_route has passed */
+    clk_ns verify_deadline; /* 0 until that request has failed */
     bool uses_image_healthcheck;
 
     /* State of the instance's entry in the service registry: */
@@ -319,6 +322,7 @@ struct supervisor {
     bool is_offer_requested; /* offer the node's resources even if the cluster has no service */
     clk_ns offer_at;         /* earliest time for proposing this node's resource offer again */
     struct loop_timer offer_timer;
+    struct loop_timer runtimes_timer;
 
     struct list outputs;
 
@@ -518,6 +522,7 @@ void supervised_note_committed_report(struct supervised_instance *it,
                                       const struct fleet_instance_report *report);
 void supervised_queue_report(struct supervised_instance *it);
 void supervisor_schedule_offer(struct supervisor *s);
+void supervisor_reports_open(struct supervisor *s);
 void supervisor_reports_close(struct supervisor *s);
 
 /* supervisor_output.c */

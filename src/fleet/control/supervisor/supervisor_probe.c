@@ -2,11 +2,16 @@
  * which probes run and when.
  *
  * The checks of the prober module start within half a second and keep a fixed interval, whereas
- * these probes start immediately. */
+ * these probes start immediately.
+ *
+ * With verify_route, the first instances of a release are ready only after one more request, for
+ * the page of their route (ADR 0180). */
 #include "http1/http1_trace.h"
+#include "ingest/ingest_service.h"
 #include "lifecycle/lifecycle_worker.h"
 #include "loop/tcp.h"
 #include "mem/mem.h"
+#include "page_check/page_check.h"
 #include "prober/prober.h"
 #include "route/route.h"
 #include "supervisor/supervisor_network.h"
@@ -20,9 +25,15 @@
 #define PAUSE_PER_START CLK_US(200)
 /* time after a start before the reason for not being ready is reported */
 #define START_GRACE CLK_S(1)
+/* between the requests of verify_route, each of which may make the application report an error */
+#define VERIFY_PAUSE CLK_S(1)
+/* the first request may have to load much of the application */
+#define VERIFY_REQUEST_TIMEOUT CLK_S(30)
 
 enum {
-    PROBE_MESSAGE_MAX = 512
+    PROBE_MESSAGE_MAX = 768,
+    /* longer than the source of an excerpt, so that a secret at the end of that part is found */
+    PROBE_BODY_MAX = 2 * PAGE_CHECK_BODY_MAX
 };
 
 /* A TCP, HTTP or gRPC request of a probe. The request may outlive the probe. */
@@ -37,12 +48,41 @@ struct probe_request {
     struct http_fetch fetch;
     struct probe *call;  /* the gRPC health check */
     struct bytes output; /* its output, while the verdict is handled */
+    bool verifies;       /* true for the request of verify_route */
+    unsigned redirects;  /* that led to this request */
     char path[];         /* followed by a zero byte and the Host header's value */
 };
 
 static enum lifecycle_probe_kind probe_type_of(const struct supervised_probe *probe)
 {
     return probe == &probe->instance->probes[LIFECYCLE_READY] ? LIFECYCLE_READY : LIFECYCLE_LIVE;
+}
+
+static void start_network_probe(struct supervised_probe *probe, const struct manifest_probe *given,
+                                enum lifecycle_probe_method kind, bool verifies);
+
+static void request_page(struct supervised_instance *it, const char *target, unsigned redirects)
+{
+    struct supervised_probe *probe = &it->probes[LIFECYCLE_READY];
+    const struct manifest_probe given = {.get = bytes_of_str(target),
+                                         .host = it->manifest.health.ready.host,
+                                         .timeout = VERIFY_REQUEST_TIMEOUT};
+    probe->is_pending = true;
+    start_network_probe(probe, &given, LIFECYCLE_METHOD_GET, true);
+    probe->request->redirects = redirects;
+}
+
+/* Returns false if the instance needs no request for verify_route. */
+static bool start_verification(struct supervised_instance *it)
+{
+    const struct manifest *m = &it->manifest;
+    char target[PAGE_CHECK_TARGET_MAX];
+    if (!it->is_on_trial || it->is_verified || it->lifecycle.was_ready || m->route.count == 0 ||
+        m->protocol == MANIFEST_H2 || !page_check_target(m->route.at[0].name, target)) {
+        return false;
+    }
+    request_page(it, target, 0);
+    return true;
 }
 
 void supervised_on_probe_result(struct supervised_instance *it, enum lifecycle_probe_kind probe,
@@ -70,6 +110,9 @@ void supervised_on_probe_result(struct supervised_instance *it, enum lifecycle_p
     if (passes && probe == LIFECYCLE_READY && supervised_awaits_sidecars(it)) {
         passes = false;
         text = BYTES_LITERAL("waiting for its sidecars");
+    }
+    if (passes && probe == LIFECYCLE_READY && start_verification(it)) {
+        return;
     }
     lifecycle_record_probe(lifecycle, probe, passes);
     /* An instance that was adopted after a restart of the server is ready, but has no text yet. */
@@ -100,10 +143,26 @@ static bool is_host_rejection_status(unsigned status)
     return status == 400 || status == 403 || status == 421;
 }
 
+/* Viewers read the excerpt, so the instance's secrets are masked. */
+static const char *quote_response(const struct probe_request *request,
+                                  char dest[PAGE_CHECK_EXCERPT_MAX])
+{
+    const struct ingest_secrets *secrets = request->probe->instance->masked_secrets;
+    const struct bytes answer = request->fetch.answer;
+    uint8_t body[PROBE_BODY_MAX];
+    if (secrets == NULL || answer.len == 0) {
+        return "";
+    }
+    bytes_copy(body, answer);
+    ingest_mask_secrets(secrets, body, answer.len);
+    return page_check_excerpt(bytes_of(body, answer.len), dest);
+}
+
 static void describe_probe_failure(const struct probe_request *request,
                                    char dest[PROBE_MESSAGE_MAX])
 {
     char addr[NET_ADDR_TEXT_MAX];
+    char excerpt[PAGE_CHECK_EXCERPT_MAX];
     (void)net_addr_format(&request->addr, addr);
     /* The query string may have a credential, and viewers read this text. */
     const int path_len = (int)min_u64(strcspn(request->path, "?"), 200);
@@ -117,18 +176,53 @@ static void describe_probe_failure(const struct probe_request *request,
             request->fetch.host.len > 0 ? request->fetch.host : bytes_of_str(addr);
         (void)snprintf(dest, PROBE_MESSAGE_MAX,
                        "GET %.*s returned status %u (Host: %.*s; to change it, set the probe's "
-                       "\"host\")",
+                       "\"host\")%s",
                        path_len, request->path, request->fetch.status,
-                       BYTES_PRINT(text_truncate(host, 128)));
+                       BYTES_PRINT(text_truncate(host, 128)), quote_response(request, excerpt));
     } else if (request->kind == LIFECYCLE_METHOD_GET && request->result == ERR_OK) {
-        (void)snprintf(dest, PROBE_MESSAGE_MAX, "GET %.*s returned status %u", path_len,
-                       request->path, request->fetch.status);
+        (void)snprintf(dest, PROBE_MESSAGE_MAX, "GET %.*s returned status %u%s", path_len,
+                       request->path, request->fetch.status, quote_response(request, excerpt));
     } else if (request->kind == LIFECYCLE_METHOD_GET) {
         (void)snprintf(dest, PROBE_MESSAGE_MAX, "GET %.*s at %s: %s", path_len, request->path, addr,
                        err_text(request->result));
     } else {
         (void)snprintf(dest, PROBE_MESSAGE_MAX, "cannot connect to %s: %s", addr,
                        err_text(request->result));
+    }
+}
+
+static void on_probe_due(struct loop_timer *timer);
+
+/* The planner fails the release when the status text begins with FLEET_NOT_VERIFIED. */
+static void on_verification_result(struct supervised_instance *it,
+                                   const struct probe_request *request, const char *failure)
+{
+    struct supervised_probe *probe = &it->probes[LIFECYCLE_READY];
+    const clk_ns now = supervised_loop_time(it);
+    char text[PAGE_CHECK_TARGET_MAX];
+    if (failure[0] != '\0') {
+        if (it->verify_deadline == 0) {
+            it->verify_deadline = now + it->manifest.rollout.verify_timeout;
+        }
+        (void)snprintf(text, sizeof(text), "%s%s",
+                       now >= it->verify_deadline ? FLEET_NOT_VERIFIED : "ready: ", failure);
+        supervised_set_status_message(it, bytes_of_str(text));
+        probe->is_pending = false;
+        loop_timer_after(it->supervisor->controller.loop, &probe->timer, VERIFY_PAUSE,
+                         on_probe_due);
+        return;
+    }
+    char addr[NET_ADDR_TEXT_MAX];
+    const struct http_fetch *fetch = &request->fetch;
+    if (request->redirects < PAGE_CHECK_REDIRECTS_MAX &&
+        page_check_redirect(
+            fetch->status, http_fetch_header(fetch, BYTES_LITERAL("Location")),
+            fetch->host.len > 0 ? fetch->host : bytes_of_str(net_addr_format(&request->addr, addr)),
+            text)) {
+        request_page(it, text, request->redirects + 1);
+    } else {
+        it->is_verified = true;
+        supervised_on_probe_result(it, LIFECYCLE_READY, true, BYTES_LITERAL(""));
     }
 }
 
@@ -146,6 +240,8 @@ static void finish_probe_request(struct probe_request *request, bool passes)
         if (request->result == ERR_FULL) {
             probe->is_pending = false;
             supervised_probes_schedule(probe->instance);
+        } else if (request->verifies) {
+            on_verification_result(probe->instance, request, text);
         } else {
             supervised_on_probe_result(probe->instance, probe_type_of(probe), passes,
                                        bytes_of_str(text));
@@ -159,7 +255,9 @@ static void on_http_probe_response(struct http_fetch *fetch, enum err err)
 {
     struct probe_request *request = CONTAINER_OF(fetch, struct probe_request, fetch);
     request->result = err;
-    finish_probe_request(request, err == ERR_OK && fetch->status >= 200 && fetch->status < 400);
+    const unsigned first_failure = request->verifies ? 500 : 400;
+    finish_probe_request(request,
+                         err == ERR_OK && fetch->status >= 200 && fetch->status < first_failure);
 }
 
 static void on_probe_closed(struct tcp_conn *conn)
@@ -238,20 +336,22 @@ static struct bytes probe_host_header(const struct manifest *m, const struct man
 }
 
 static void start_network_probe(struct supervised_probe *probe, const struct manifest_probe *given,
-                                enum lifecycle_probe_method kind)
+                                enum lifecycle_probe_method kind, bool verifies)
 {
     static const struct http_field FIELDS[] = {
         {{(const uint8_t *)"User-Agent", 10}, {(const uint8_t *)"flotilla-probe", 14}},
         {{(const uint8_t *)"traceparent", 11},
          {(const uint8_t *)HTTP1_PROBE_TRACEPARENT, HTTP1_TRACEPARENT_LEN}},
-        {{(const uint8_t *)"b3", 2},
-         {(const uint8_t *)HTTP1_PROBE_B3, sizeof(HTTP1_PROBE_B3) - 1}}};
+        {{(const uint8_t *)"b3", 2}, {(const uint8_t *)HTTP1_PROBE_B3, sizeof(HTTP1_PROBE_B3) - 1}},
+        /* only for verify_route, which a redirect to HTTPS would keep from the page */
+        {{(const uint8_t *)"X-Forwarded-Proto", 17}, {(const uint8_t *)"https", 5}}};
     struct supervisor *s = probe->instance->supervisor;
     const struct bytes host = probe_host_header(&probe->instance->manifest, given);
     struct probe_request *request = mem_alloc(sizeof(*request) + given->get.len + 1 + host.len);
     request->supervisor = s;
     request->probe = probe;
     request->kind = kind;
+    request->verifies = verifies;
     request->addr = net_addr_with_port(&s->probed, probe->instance->ports[0].number);
     probe->request = request;
     s->probe_requests++;
@@ -273,9 +373,9 @@ static void start_network_probe(struct supervised_probe *probe, const struct man
                                          .method = HTTP1_METHOD_GET,
                                          .target = bytes_of_str(request->path),
                                          .fields = FIELDS,
-                                         .field_count = COUNT_OF(FIELDS),
+                                         .field_count = COUNT_OF(FIELDS) - (verifies ? 0 : 1),
                                          .timeout = given->timeout,
-                                         .body_max = 1,
+                                         .body_max = PROBE_BODY_MAX,
                                          .cut_body = true,
                                          .fresh = true,
                                          .on_done = on_http_probe_response};
@@ -298,7 +398,7 @@ static void on_probe_due(struct loop_timer *timer)
     if (kind == LIFECYCLE_METHOD_RUN) {
         shim_run_probe(it->shim, which, given->run, given->timeout);
     } else {
-        start_network_probe(probe, given, kind);
+        start_network_probe(probe, given, kind, false);
     }
 }
 

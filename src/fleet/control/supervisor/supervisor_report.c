@@ -9,6 +9,7 @@
 #include "network/router.h"
 #include "process/machine.h"
 #include "rollout/rollout.h"
+#include "runtimes/runtimes.h"
 #include "supervisor/supervisor_network.h"
 #include "supervisor/supervisor_priv.h"
 #include "text/text.h"
@@ -19,6 +20,8 @@
 #define INSTANCE_PACE CLK_S(2)
 /* interval between the report proposals of the whole node under constant change */
 #define NODE_PACE CLK_MS(50)
+/* time until the node's labels show a runtime that was installed */
+#define RUNTIMES_INTERVAL CLK_S(10)
 
 enum {
     REPORT_BYTES_MAX = 256 * 1024,
@@ -272,8 +275,10 @@ static void encode_resource_offer(const struct supervisor *s, struct buf *to)
      * from boot to boot. */
     const uint64_t mib = machine.memory_bytes >> 26 << 6;
     const uint64_t spare = mib - (mib / 4 < SPARED_MIB ? mib / 4 : SPARED_MIB);
-    const size_t len = (size_t)snprintf(labels, sizeof(labels), "node=%s,arch=%s%s,%s", cfg->name,
-                                        machine.system.machine, s->cfg.labels,
+    char runtimes[RUNTIMES_LABELS_MAX];
+    runtimes_format_labels(runtimes);
+    const size_t len = (size_t)snprintf(labels, sizeof(labels), "node=%s,arch=%s%s%s,%s", cfg->name,
+                                        machine.system.machine, runtimes, s->cfg.labels,
                                         PLACE_CONTAINERS[s->containers].label);
     const struct service_relay_port *overlay =
         supervisor_stable_port_find(s, BYTES_LITERAL(NETWORK_OVERLAY_LABEL));
@@ -409,8 +414,24 @@ void supervisor_schedule_offer(struct supervisor *s)
     }
 }
 
+static void refresh_runtimes(struct loop_timer *timer)
+{
+    struct supervisor *s = CONTAINER_OF(timer, struct supervisor, runtimes_timer);
+    if (runtimes_refresh()) {
+        supervisor_schedule_offer(s);
+    }
+    loop_timer_after(s->controller.loop, timer, RUNTIMES_INTERVAL, refresh_runtimes);
+}
+
+void supervisor_reports_open(struct supervisor *s)
+{
+    (void)runtimes_refresh();
+    loop_timer_after(s->controller.loop, &s->runtimes_timer, RUNTIMES_INTERVAL, refresh_runtimes);
+}
+
 void supervisor_reports_close(struct supervisor *s)
 {
+    loop_timer_cancel(s->controller.loop, &s->runtimes_timer);
     if (s->is_reporting) {
         node_propose_cancel(s->controller.edge, &s->report);
     }

@@ -2,6 +2,7 @@
  * instances and releases. */
 #include "rollout/rollout_priv.h"
 
+#include "stack_trace/stack_trace.h"
 #include "text/text.h"
 
 enum {
@@ -14,6 +15,7 @@ enum {
     /* tail of a report's text that is quoted in a reason; short enough that the informative end is
      * not truncated */
     DESCRIBED_TEXT_BYTES = 3072,
+    DESCRIBED_ERROR_BYTES = 320,
     SHELL_SIGNALED = 128,
     /* Bit mask of the signals used to stop a process: HUP, INT, QUIT, KILL, USR1, USR2, TERM. */
     STOP_SIGNALS = 1 << 1 | 1 << 2 | 1 << 3 | 1 << 9 | 1 << 10 | 1 << 12 | 1 << 15
@@ -189,6 +191,12 @@ struct bytes rollout_describe_instance(struct rollout_service_evaluation *eval,
     }
     while (text.len > 0 && text.data[text.len - 1] == '\n') {
         text.len--;
+    }
+    /* Lists and alerts show only the first line, so that line names the error. */
+    if (bytes_find(text, '\n') < text.len) {
+        const struct bytes error =
+            text_truncate(stack_trace_find_error(instance->report.text), DESCRIBED_ERROR_BYTES);
+        text = ROLLOUT_FORMAT(eval, "%.*s\n%.*s", BYTES_PRINT(error), BYTES_PRINT(text));
     }
     return ROLLOUT_FORMAT(eval, "%.*s %.*s%s%.*s", BYTES_PRINT(who), BYTES_PRINT(condition),
                           text.len > 0 ? ": " : "", BYTES_PRINT(text));

@@ -2,6 +2,7 @@
 #include "shim/line_splitter.h"
 
 #include "mem/mem.h"
+#include "text/escape.h"
 #include "text/text.h"
 
 void line_splitter_init(struct line_splitter *lines, const struct secret_redactor *redactor,
@@ -115,9 +116,12 @@ void output_tail_append(struct buf *text, struct bytes line)
         buf_consume(text, text->len - SHIM_TEXT_MAX);
     }
     struct writer w = writer_of(text);
+    const size_t start = text->len;
     write_raw(&w, bytes_from(line, line.len > SHIM_TEXT_MAX ? line.len - SHIM_TEXT_MAX : 0));
     write_u8(&w, '\n');
     CHECK(w.err == ERR_OK);
+    uint8_t *added = text->data + start;
+    text->len = start + text_strip_escapes(bytes_of(added, text->len - start), added).len;
 }
 
 struct bytes output_tail_get(const struct buf *text)

@@ -22,7 +22,8 @@ void line_splitter_feed(struct line_splitter *lines, struct bytes output);
 /* Emits any incomplete last line and frees the buffer. `lines` may be fed again afterwards. */
 void line_splitter_finish(struct line_splitter *lines);
 
-/* Appends a line to `text`, a buffer that retains the last SHIM_TEXT_MAX bytes of output. */
+/* Appends a line without its colour codes to `text`, a buffer that retains the last SHIM_TEXT_MAX
+ * bytes of output. */
 void output_tail_append(struct buf *text, struct bytes line);
 /* Returns the last SHIM_TEXT_MAX bytes or fewer that output_tail_append stored in `text`, starting
  * at a UTF-8 character boundary. */

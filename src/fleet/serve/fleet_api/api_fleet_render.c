@@ -10,6 +10,7 @@
 #include "manifest/manifest_project.h"
 #include "manifest/manifest_show.h"
 #include "member/member.h"
+#include "runtimes/runtimes.h"
 #include "text/text.h"
 
 #include <sys/utsname.h>
@@ -701,6 +702,9 @@ enum err api_fleet_render_nodes(const struct api_fleet_render_params *page)
     struct utsname system = {.machine = ""};
     (void)uname(&system);
     json_out_field_str(page->out, "arch", system.machine);
+    char runtimes[RUNTIMES_LABELS_MAX];
+    runtimes_format_labels(runtimes);
+    json_out_field_str(page->out, "runtimes", runtimes + strspn(runtimes, ","));
     json_out_field_array(page->out, "nodes");
     enum err err =
         fleet_each_row(page->txn, FLEET_INSTANCE, bytes_of(NULL, 0), add_reserved_resources, all);

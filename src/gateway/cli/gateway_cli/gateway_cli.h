@@ -81,7 +81,7 @@ ERR_CHECKED enum err cli_certificates_add_status(const struct client *client, st
  * `match` is a pattern or an array of patterns, or NULL for those of all routes. */
 void cli_warn_of_certificates(const struct client *client, const json_t *match);
 
-/* What cli_route_urls_describe knows about the gateway. The members are private. */
+/* What cli_route_urls_open has learned about the gateway. */
 struct cli_route_urls {
     const struct client *client;
     struct net_addr http; /* `len` is 0 if the listener is disabled or unknown */

@@ -69,6 +69,24 @@ static void copy_secret_once(struct copied_secrets *copy, struct bytes value, st
     copy->count++;
 }
 
+void ingest_mask_secrets(const struct ingest_secrets *secrets, uint8_t *text, size_t len)
+{
+    struct buf values = {.max = SIZE_MAX};
+    size_t count = 0;
+    for (struct reader from = reader_of(secrets->values); reader_left(&from) > 0; count++) {
+        const struct bytes value = read_blob(&from, SIZE_MAX);
+        CHECK_OK(buf_append(&values, bytes_of(&value, sizeof(value))));
+    }
+    void *finder = secrets->finder->create((const void *)values.data, count);
+    bool *is_secret = secrets->finder->find(finder, bytes_of(text, len));
+    for (size_t i = 0; is_secret != NULL && i < len; i++) {
+        text[i] = is_secret[i] ? '*' : text[i];
+    }
+    mem_free(is_secret);
+    secrets->finder->destroy(finder);
+    buf_done(&values);
+}
+
 static struct copied_secrets copy_secrets(struct bytes service, struct arena *arena)
 {
     struct copied_secrets copy = {.values.max = SIZE_MAX};

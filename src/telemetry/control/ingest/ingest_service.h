@@ -39,6 +39,8 @@ struct ingest_secrets;
  * `values` is a sequence of blobs, and is copied. */
 struct ingest_secrets *ingest_add_secrets(struct bytes service, struct bytes values,
                                           const struct ingest_secret_finder *finder);
+/* Overwrites each byte of these values in `text` with a star. */
+void ingest_mask_secrets(const struct ingest_secrets *secrets, uint8_t *text, size_t len);
 /* Accepts NULL. */
 void ingest_remove_secrets(struct ingest_secrets *secrets);
 

@@ -1,6 +1,7 @@
 /* Implements the stages that rewrite a line or its labels: line_format, label_format_assignment and
  * decolorize. */
 #include "logql_pipeline/template.h"
+#include "text/escape.h"
 
 static bool run_line_format(const struct pipeline_step *step, struct line_fields *fields)
 {
@@ -66,45 +67,12 @@ void prepare_label_format_step(struct pipeline_compile_context *plan, struct pip
     }
 }
 
-static size_t skip_bytes_in_range(struct bytes text, size_t at, uint8_t low, uint8_t high)
-{
-    while (at < text.len && text.data[at] >= low && text.data[at] <= high) {
-        at++;
-    }
-    return at;
-}
-
-/* Returns the length of the terminal escape sequence at the start of `text`, which begins with ESC,
- * or 0 if the sequence is invalid (ECMA-48 sections 5.4 and 5.6). */
-static size_t escape_sequence_len(struct bytes text)
-{
-    uint8_t kind = text.len > 1 ? text.data[1] : 0;
-    if (kind == ']') {
-        size_t end = skip_bytes_in_range(text, 2, ' ', 0xff);
-        struct bytes rest = bytes_from(text, end);
-        return bytes_has_prefix(rest, BYTES_LITERAL("\a"))       ? end + 1
-               : bytes_has_prefix(rest, BYTES_LITERAL("\033\\")) ? end + 2
-                                                                 : 0;
-    }
-    size_t end = kind == '[' ? skip_bytes_in_range(text, 2, ' ', '?')
-                             : skip_bytes_in_range(text, 1, '!', '/');
-    return end < text.len && text.data[end] >= '0' && text.data[end] <= '~' ? end + 1 : 0;
-}
-
 static bool run_decolorize(const struct pipeline_step *step, struct line_fields *fields)
 {
     (void)step;
     struct bytes text = fields->text;
     uint8_t *plain = bytes_find(text, '\033') < text.len ? fields_alloc(fields, text.len) : NULL;
-    size_t len = 0;
-    for (size_t at = 0; plain != NULL && at < text.len;) {
-        size_t sequence = text.data[at] == '\033' ? escape_sequence_len(bytes_from(text, at)) : 0;
-        if (sequence == 0) {
-            plain[len++] = text.data[at++];
-        }
-        at += sequence;
-    }
-    fields->text = plain != NULL ? bytes_of(plain, len) : text;
+    fields->text = plain != NULL ? text_strip_escapes(text, plain) : text;
     return true;
 }
 

@@ -272,6 +272,14 @@ bool stack_trace_lacks_level(struct bytes entry)
                                      stack_trace_level_of(first) == LINE_NO_LEVEL);
 }
 
+/* Go's function names resemble exceptions, but have no message. */
+static bool names_exception(enum output_line_kind kind, struct bytes line)
+{
+    return kind == LINE_CAUSE ||
+           (kind == LINE_EXCEPTION &&
+            (contains(line, ": ") || ends(line, "Exception") || ends(line, "Error")));
+}
+
 bool stack_trace_next_headline(struct bytes entry, struct bytes *rest, struct bytes *ret_line)
 {
     while (rest->len > 0) {
@@ -279,17 +287,55 @@ bool stack_trace_next_headline(struct bytes entry, struct bytes *rest, struct by
         const struct bytes line = bytes_of(rest->data, bytes_find(*rest, '\n'));
         *rest = bytes_from(*rest, line.len + (line.len < rest->len ? 1 : 0));
         const enum output_line_kind kind = stack_trace_classify(line);
-        /* Go's function names resemble exceptions, but have no message. */
-        const bool is_exception =
-            kind == LINE_CAUSE ||
-            (kind == LINE_EXCEPTION &&
-             (contains(line, ": ") || ends(line, "Exception") || ends(line, "Error")));
         const bool is_opening =
             kind == LINE_TRACEBACK || kind == LINE_NODE_SOURCE || kind == LINE_GOROUTINE;
-        if (is_first ? !is_opening || rest->len == 0 : is_exception) {
+        if (is_first ? !is_opening || rest->len == 0 : names_exception(kind, line)) {
             *ret_line = line;
             return true;
         }
     }
     return false;
+}
+
+/* ---- the output of a failed program ---------------------------------------------------------- */
+
+static bool reports_failure(struct bytes line)
+{
+    static const char *const WORDS[] = {"error",  "fatal",  "fail",      "cannot",
+                                        "unable", "denied", "not found", "refused"};
+    for (size_t i = 0; i < COUNT_OF(WORDS); i++) {
+        const struct bytes word = bytes_of_str(WORDS[i]);
+        for (size_t at = 0; at + word.len <= line.len; at++) {
+            if (bytes_eq_nocase(bytes_of(line.data + at, word.len), word)) {
+                return true;
+            }
+        }
+    }
+    return false;
+}
+
+struct bytes stack_trace_find_error(struct bytes output)
+{
+    struct bytes best = BYTES_LITERAL("");
+    int best_rank = 0;
+    /* The error follows Python's frames, and the heading of Spring Boot's failure analysis. */
+    bool is_announced = false;
+    while (output.len > 0) {
+        const struct bytes line = bytes_of(output.data, bytes_find(output, '\n'));
+        const enum output_line_kind kind = stack_trace_classify(line);
+        const bool is_indented = begins(line, " ") || begins(line, "\t");
+        output = bytes_from(output, min_u64(line.len + 1, output.len));
+        const int rank = kind == LINE_BLANK                                                     ? -1
+                         : is_indented                                                          ? 0
+                         : is_announced || kind == LINE_UNCAUGHT || names_exception(kind, line) ? 3
+                         : reports_failure(line)                                                ? 2
+                                                                                                : 1;
+        if (rank >= best_rank) {
+            best = text_trim(line);
+            best_rank = rank;
+        }
+        is_announced = kind == LINE_PYTHON_FRAME || bytes_eq_str(line, "Description:") ||
+                       (is_announced && rank <= 0);
+    }
+    return best;
 }

@@ -71,5 +71,8 @@ bool stack_trace_lacks_level(struct bytes entry);
  * line that identifies the error: the log line, or the first line of an exception or of a cause.
  * Returns false at the end. */
 bool stack_trace_next_headline(struct bytes entry, struct bytes *rest, struct bytes *ret_line);
+/* Returns the line of a failed program's output that best names the error: the last exception or
+ * cause, or else the last line that reports a failure, or else the last line with text. */
+struct bytes stack_trace_find_error(struct bytes output);
 
 #endif

@@ -221,6 +221,36 @@ static void an_entry_is_identified_by_its_log_line_and_exceptions(void **state)
     assert_false(stack_trace_lacks_level(BYTES_LITERAL("plain")));
 }
 
+static void the_line_that_names_an_error_is_found(void **state)
+{
+    (void)state;
+    static const char *const ROWS[][2] = {
+        {"y\", line 3, in a\n    b()\n  File \"x.py\", line 9, in b\n    raise it\n    ^^^\n"
+         "django.core.exceptions.ImproperlyConfigured: Set KEY\nexiting with an error",
+         "django.core.exceptions.ImproperlyConfigured: Set KEY"},
+        {"java.lang.IllegalStateException: no\n\tat a.B.c(B.java:1)\n"
+         "Caused by: java.net.ConnectException: refused\n\tat a.B.d(B.java:2)\n\t... 5 more",
+         "Caused by: java.net.ConnectException: refused"},
+        {"APPLICATION FAILED TO START\n\nDescription:\n\nPort 80 was in use.\n\nAction:\n\nStop "
+         "it.",
+         "Port 80 was in use."},
+        {"  throw err;\n  ^\n\nError: Cannot find module 'x'\n    at load (node:m:1:2) {\n}\n\n"
+         "Node.js v20.1.0",
+         "Error: Cannot find module 'x'"},
+        {"panic: no key\n\ngoroutine 1 [running]:\nmain.main()\n\t/app/main.go:3 +0x1d",
+         "panic: no key"},
+        {"starting\nsh: 1: vite: not found\nbye", "sh: 1: vite: not found"},
+        {"one\ntwo\n  detail\n", "two"},
+        {"", ""}};
+    for (size_t i = 0; i < COUNT_OF(ROWS); i++) {
+        char line[128];
+        assert_int_equal(
+            bytes_to_cstr(stack_trace_find_error(bytes_of_str(ROWS[i][0])), line, sizeof(line)),
+            ERR_OK);
+        assert_string_equal(line, ROWS[i][1]);
+    }
+}
+
 #define CASE(name) cmocka_unit_test_setup_teardown(name, set_up, tear_down)
 
 int main(void)
@@ -232,6 +262,7 @@ int main(void)
         CASE(an_incomplete_trace_waits_longer),
         CASE(each_part_of_a_long_trace_begins_with_its_log_line),
         CASE(an_entry_is_identified_by_its_log_line_and_exceptions),
+        CASE(the_line_that_names_an_error_is_found),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

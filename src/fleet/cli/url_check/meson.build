@@ -1,0 +1,1 @@
+cli_sources += files('url_check.c')

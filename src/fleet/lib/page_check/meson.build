@@ -1,0 +1,1 @@
+lib_sources += files('page_check.c')

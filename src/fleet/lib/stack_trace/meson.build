@@ -1,1 +1,0 @@
-lib_sources += files('stack_trace_join.c', 'stack_trace_line.c')
