@@ -184,6 +184,13 @@ static void write_self(const struct status_rows *rows)
     write_door_addr(out, "gateway", &rows->api->gateway);
     write_door_addr(out, "gateway_tls", &rows->api->gateway_tls);
     write_left_out(rows);
+    json_out_key(out, "reserved_addresses");
+    json_out_array(out);
+    for (size_t i = 0; i < rows->api->reserved_count; i++) {
+        char text[NET_ADDR_TEXT_MAX];
+        json_out_str(out, net_addr_format(&rows->api->reserved[i], text));
+    }
+    json_out_array_end(out);
     api_write_hex(out, "storage_id", rows->status->storage_id);
     json_out_field_u64(out, "boot_count", rows->status->boot_count);
     json_out_object_end(out);

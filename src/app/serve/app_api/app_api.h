@@ -19,6 +19,8 @@ struct app_api {
     struct net_addr syslog;
     struct net_addr gateway; /* the public listener if there is one */
     struct net_addr gateway_tls;
+    struct net_addr reserved[64]; /* the listeners whose TCP ports no service can publish */
+    size_t reserved_count;
 };
 
 /* Adds the routes to the API on `web`. `app` is borrowed until `web` is closed. */

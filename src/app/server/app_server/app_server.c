@@ -7,6 +7,7 @@
 #include "change_notify/change_notify.h"
 #include "changes/changes.h"
 #include "clk/clk_now.h"
+#include "cluster_server/listeners.h"
 #include "console/console.h"
 #include "problem_sources/problem_sources.h"
 #include "text/text.h"
@@ -110,6 +111,24 @@ static void unwatch_kv_for_change_history(const struct frontend_instance *at)
     }
 }
 
+static void list_reserved_addresses(const struct app_server *self, struct app_api *api)
+{
+    const struct supervisor_cfg *fleet = &self->fleet->plan->cfg;
+    struct subsystem_merge rows;
+    subsystem_merge_tables(self->cluster->subsystems, SUBSYSTEM_LISTENERS, &rows);
+    CHECK(rows.count < COUNT_OF(api->reserved));
+    for (size_t i = 0; i <= rows.count && !fleet->is_off; i++) {
+        const struct net_addr *addr = i < rows.count
+                                          ? listeners_resolve_spec(rows.at[i], self->plans).addr
+                                          : &self->cluster->plan->peer;
+        if (addr->len > 0 && addr->sa.any.sa_family == AF_INET &&
+            (fleet->publish_address == INADDR_ANY || net_addr_is_any(addr) ||
+             fleet->publish_address == ntohl(addr->sa.v4.sin_addr.s_addr))) {
+            api->reserved[api->reserved_count++] = *addr;
+        }
+    }
+}
+
 static void mount_api(const struct frontend_instance *at)
 {
     struct fleet_server *fleet = ((struct app_server *)at->self)->fleet;
@@ -121,6 +140,7 @@ static void mount_api(const struct frontend_instance *at)
     const struct gateway_cfg *gateway = &fleet->gateway->cfg;
     api->gateway = gateway->public_addr.len > 0 ? gateway->public_addr : gateway->addr;
     api->gateway_tls = gateway->secure;
+    list_reserved_addresses(at->self, api);
     api->container_gap = &fleet->container_gap;
     api->isolation_gap = &fleet->isolation_gap;
     api->secrets = fleet->secret_manager;

@@ -10,6 +10,7 @@ struct app_server {
     /* The application sets the following fields before the first component starts. */
     struct cluster_server *cluster;
     struct fleet_server *fleet;
+    void *plans; /* the validated settings of all subsystems */
 
     struct changes *changes;
     struct problem_sources *problem_sources;

@@ -41,7 +41,7 @@ static void connect_subsystems(struct server_state *s, struct server_plan *plan,
         .fleet = {cluster, &plan->fleet, &s->gateway, .logs = &s->logs},
         .kv = {.cluster = cluster},
         .consul = {.cluster = cluster},
-        .app = {cluster, .fleet = &s->fleet}};
+        .app = {cluster, &s->fleet, .plans = plan}};
     s->fleet.deps = (struct supervisor_deps){.spawner = cfg->spawner,
                                              .gateway = plan->gateway.cfg.addr,
                                              .nats = plan->queue.nats.addr,

@@ -153,7 +153,7 @@ int cli_deploy_resolve_sharing(struct deploy_command *d);
 
 /* ---- cli_deploy_network.c -------------------------------------------------------------------- */
 
-/* Fails if another service publishes one of the service's ports. Sets `s->opens_port`. */
+/* Fails if another service or the node has one of the published ports. Sets `s->opens_port`. */
 int cli_deploy_check_published_ports(const struct deploy_command *d,
                                      struct deploy_service_definition *s);
 /* Call this after the rollout, whose result is `code`. Fails if a node cannot open a published port

@@ -1,8 +1,9 @@
 /* Keeps `flotilla deploy` from reporting success for a service that its clients cannot reach.
  *
- * A port that another service publishes is rejected before any release. Only a node can find out
- * that another program has the port, or that a firewall is closed, so the nodes' warnings are read
- * after the rollout. A node's label shows which ports its warning covers. */
+ * A port that another service publishes, or on which the contacted node listens, is rejected before
+ * any release. Only a node can find out that another program has the port, or that a firewall is
+ * closed, so the nodes' warnings are read after the rollout. A node's label shows which ports its
+ * warning covers. */
 #include "fleet_cli/cli_deploy.h"
 #include "json_in/json_in.h"
 #include "manifest/manifest_network.h"
@@ -81,6 +82,29 @@ static bool is_published_by(const json_t *services, const char *name, struct man
     return false;
 }
 
+/* With --detach a conflict is only a warning, because the command does not wait for the ports. */
+static int check_node_listeners(const struct deploy_service_definition *s, const json_t *node,
+                                struct manifest_port port)
+{
+    bool is_loopback = false;
+    struct net_addr addr;
+    for (uint32_t i = 0; i < s->manifest.loopback_ports.count; i++) {
+        is_loopback = is_loopback || is_same_node_port(port, s->manifest.loopback_ports.at[i].name);
+    }
+    JSON_IN_FOREACH (text, json_object_get(node, "reserved_addresses")) {
+        if (!port.is_udp && net_addr_parse(json_in_text(text), &addr) == ERR_OK &&
+            net_addr_port(&addr) == port.node_port &&
+            (!is_loopback || net_addr_is_any(&addr) || net_addr_is_loopback(&addr))) {
+            return client_fail(&s->work.client, s->options.detach ? CLIENT_OK : CLIENT_FAILED,
+                               "%scannot publish port %u: Flotilla itself listens on it on %s; "
+                               "publish another port, or use \"route\" for HTTP",
+                               s->options.detach ? "warning: " : "", port.node_port,
+                               client_text(node, "name"));
+        }
+    }
+    return CLIENT_OK;
+}
+
 int cli_deploy_check_published_ports(const struct deploy_command *d,
                                      struct deploy_service_definition *s)
 {
@@ -88,18 +112,25 @@ int cli_deploy_check_published_ports(const struct deploy_command *d,
     json_t *answer =
         ports->count > 0 ? cli_fleet_try_get(&s->work.client, CLI_FLEET_SERVICES) : NULL;
     const json_t *services = json_object_get(answer, "services");
+    json_t *status =
+        ports->count > 0 ? cli_fleet_try_get(&s->work.client, "/v1/flotilla/status") : NULL;
     int code = CLIENT_OK;
-    for (uint32_t i = 0; i < ports->count && code == CLIENT_OK; i++) {
+    for (uint32_t i = 0; i < ports->count; i++) {
         const struct manifest_port port = parse_published_port(ports->at[i].name);
         const char *rival = find_rival(d, s, services, port);
-        s->opens_port = s->opens_port || !is_published_by(services, s->name, port);
+        const bool is_new = !is_published_by(services, s->name, port);
+        s->opens_port = s->opens_port || is_new;
         if (rival != NULL) {
             code = client_next(client_fail(&s->work.client, CLIENT_FAILED,
                                            "cannot publish port %u: the service %s publishes it",
                                            port.node_port, rival),
                                "change \"publish\" in one of the two services");
+        } else if (is_new &&
+                   check_node_listeners(s, json_object_get(status, "node"), port) != CLIENT_OK) {
+            code = CLIENT_FAILED;
         }
     }
+    json_decref(status);
     json_decref(answer);
     return code;
 }

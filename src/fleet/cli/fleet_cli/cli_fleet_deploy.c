@@ -245,11 +245,14 @@ static int deploy_services(struct deploy_command *d)
             CLIENT_TRY(precheck_service_on_node(d, &d->services[i]));
         }
     }
+    int code = CLIENT_OK;
     for (size_t i = 0; i < d->count; i++) {
-        if (d->services[i].is_chosen) {
-            CLIENT_TRY(cli_deploy_check_published_ports(d, &d->services[i]));
+        if (d->services[i].is_chosen &&
+            cli_deploy_check_published_ports(d, &d->services[i]) != CLIENT_OK) {
+            code = CLIENT_FAILED; /* the other services' conflicts are reported too */
         }
     }
+    CLIENT_TRY(code);
     for (size_t i = 0; i < d->count; i++) {
         if (d->services[i].is_chosen) {
             CLIENT_TRY(run_prepare_commands(d, &d->services[i]));
