@@ -20,12 +20,15 @@ static struct netplan_endpoint target_of_listener(const struct net_addr *listene
 
 /* Lets the container in `slot` reach a listener on the node's loopback address. A process has slot
  * 0 and needs no entry. */
-static void plan_container_loopback_access(struct network_plan_builder *p, uint16_t slot,
+static void plan_container_loopback_access(struct network_plan_builder *p,
+                                           const struct supervised_instance *it, uint16_t slot,
                                            const struct net_addr *listener)
 {
     const struct netplan_endpoint target = target_of_listener(listener);
     const struct supervisor_deps *deps = &p->supervisor->deps;
-    const bool identifies = listener != &deps->gateway && listener != &deps->otlp;
+    /* An imported Compose project may send spans to an address that has no sender key. */
+    const bool is_isolated = it->lifecycle.manifest != NULL && it->manifest.isolated;
+    const bool identifies = listener != &deps->gateway && (listener != &deps->otlp || is_isolated);
     if (slot != 0 && netplan_is_loopback(target.address)) {
         const struct netplan_entry entry = {.kind = NETPLAN_FRONTEND,
                                             .name = bytes_of_str(identifies ? "identified" : ""),
@@ -47,7 +50,7 @@ static void plan_needs(struct network_plan_builder *p, const struct supervised_i
             direct->is_used = true;
         }
         if (by_url == NULL) {
-            plan_container_loopback_access(p, slot,
+            plan_container_loopback_access(p, it, slot,
                                            supervisor_dependency_listener(p->supervisor, need));
             continue;
         }
@@ -79,7 +82,7 @@ static void plan_container(struct network_plan_builder *p, const struct supervis
     }
     p->has_containers = p->has_callers_by_name = true;
     p->own_slots[slot / 8] |= (uint8_t)(1U << slot % 8);
-    plan_container_loopback_access(p, slot, &p->supervisor->deps.otlp);
+    plan_container_loopback_access(p, it, slot, &p->supervisor->deps.otlp);
     if (it->lifecycle.manifest != NULL) {
         netplan_write_project_member(&p->plan, &p->projects, &it->manifest, slot);
     }
