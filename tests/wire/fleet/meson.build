@@ -6,6 +6,7 @@ rows = {
   'wire_collector_upgrade': {'tags': ['released'], 'timeout': 600},
   'wire_release_file_upgrade': {'tags': ['released'], 'timeout': 600},
   'wire_compose': {'timeout': 900},
+  'wire_compose_replace': {},
   'wire_container': {'timeout': 600},
   'wire_deploy': {'tags': ['smoke']},
   'wire_deploy_files': {'timeout': 400},

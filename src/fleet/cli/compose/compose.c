@@ -15,7 +15,7 @@ enum {
     LABEL_MAX = MANIFEST_NAME_MAX - 4 /* leaves space for a suffix such as "-12" */
 };
 
-static json_t *retain_json_in_project(struct compose_project *project, json_t *value)
+json_t *compose_retain(struct compose_project *project, json_t *value)
 {
     (void)json_array_append_new(project->kept, value);
     return value;
@@ -25,7 +25,7 @@ const char *compose_sprintf(struct compose_project *project, const char *format,
 {
     va_list args;
     va_start(args, format);
-    const json_t *text = retain_json_in_project(project, json_vsprintf(format, args));
+    const json_t *text = compose_retain(project, json_vsprintf(format, args));
     va_end(args);
     return text != NULL ? json_string_value(text) : "?"; /* NULL: a path that is not UTF-8 */
 }
@@ -59,6 +59,11 @@ struct compose_service *compose_find_service(struct compose_project *project, co
     return NULL;
 }
 
+json_t *compose_definition(const struct compose_service *service)
+{
+    return json_object_get(json_object_get(service->project->whole, "services"), service->original);
+}
+
 json_t *compose_get_key(const json_t *object, const char *path)
 {
     const size_t len = strcspn(path, ".");
@@ -77,7 +82,7 @@ json_t *compose_take_key(struct compose_project *project, json_t *object, const 
     if (value == NULL || json_typeof(value) != type) {
         return NULL;
     }
-    retain_json_in_project(project, json_incref(value));
+    compose_retain(project, json_incref(value));
     (void)json_object_del(object, path);
     return value;
 }
@@ -133,7 +138,10 @@ void compose_set_output(struct compose_service *service, const char *path, const
 void compose_append_output_if_new(struct compose_service *service, const char *path,
                                   const char *text)
 {
+    /* x-flotilla may have a single string in place of the list. */
+    json_t *single = compose_take_key(service->project, service->out, path, JSON_STRING);
     json_t *list = compose_get_or_create_output_key(service, path, JSON_ARRAY);
+    (void)json_array_append(list, single);
     JSON_IN_FOREACH (item, list) {
         if (bytes_eq_str(json_in_text(item), text)) {
             return;
@@ -152,7 +160,7 @@ static void name_services(struct compose_project *project, json_t *services)
     json_object_foreach(services, original, in)
     {
         project->services[project->count++] = (struct compose_service){
-            project, original, original, in, .out = retain_json_in_project(project, json_object())};
+            project, original, original, in, .out = compose_retain(project, json_object())};
         (void)json_object_set_new(project->hosts, original, json_string(original));
     }
     for (size_t i = 0; i < project->count; i++) {
@@ -211,7 +219,7 @@ static void validate_translated_service(struct compose_service *service)
     struct bytes fields;
     struct arena arena;
     struct buf text;
-    json_t *named = retain_json_in_project(service->project, json_copy(service->out));
+    json_t *named = compose_retain(service->project, json_copy(service->out));
     (void)json_object_set_new(named, "name", json_string(service->name));
     (void)json_object_set_new(named, "project", json_string(compose_project_key(service->project)));
     buf_init(&text, COMPOSE_BYTES_MAX);
@@ -258,9 +266,6 @@ static void translate_service(struct compose_service *service)
     compose_choose_rollout_order(service);
     compose_add_database_backup(service);
     compose_mark_external_volumes(service);
-    if (!service->is_rejected) {
-        validate_translated_service(service);
-    }
 }
 
 static void translate_dependencies(struct compose_service *service)
@@ -271,6 +276,9 @@ static void translate_dependencies(struct compose_service *service)
     json_object_foreach(all, name, dependency)
     {
         const struct compose_service *other = compose_find_service(service->project, name);
+        if (other != NULL && other->is_replaced) {
+            continue;
+        }
         if (other == NULL || other->is_rejected || other->is_disabled) {
             compose_add_report_message(service, COMPOSE_WARNING, "depends_on: %s is not imported",
                                        name);
@@ -293,7 +301,7 @@ static void report_untranslated_project_keys(struct compose_project *project)
 {
     static const char *const DEFINITIONS[] = {"volumes", "secrets", "configs"};
     struct compose_service top = {project, .original = "project"};
-    json_t *rest = retain_json_in_project(project, json_copy(project->in));
+    json_t *rest = compose_retain(project, json_copy(project->in));
     for (size_t i = 0; i < COUNT_OF(DEFINITIONS); i++) {
         const char *name;
         json_t *definition;
@@ -320,20 +328,22 @@ static enum err write_service_file_and_report(struct compose_project *project)
     struct writer w = writer_of(&result->file);
     write_raw(&w, BYTES_LITERAL("# Created by flotilla import compose. For all keys, run: "
                                 "flotilla help service-file\n"));
-    compose_write_yaml(project, &w, "",
-                       retain_json_in_project(
-                           project, json_pack("{ss}", "project", compose_project_key(project))));
+    compose_write_yaml(
+        project, &w, "",
+        compose_retain(project, json_pack("{ss}", "project", compose_project_key(project))));
     write_raw(&w, BYTES_LITERAL("isolated: true\nservices:"));
     for (size_t i = 0; i < project->count; i++) {
         const struct compose_service *service = &project->services[i];
         const bool is_left_out = service->is_rejected || service->is_disabled;
+        if (service->is_replaced) {
+            continue;
+        }
         write_u8(&w, '\n');
         if (service->is_rejected) {
             write_raw(&w, BYTES_LITERAL("  # Rejected: see the report at the end of this file.\n"));
         }
-        compose_write_yaml(
-            project, &w, is_left_out ? "  # " : "  ",
-            retain_json_in_project(project, json_pack("{sO}", service->name, service->out)));
+        compose_write_yaml(project, &w, is_left_out ? "  # " : "  ",
+                           compose_retain(project, json_pack("{sO}", service->name, service->out)));
         result->rejected += service->is_rejected;
         result->imported += !is_left_out;
     }
@@ -362,21 +372,25 @@ static enum err translate_project(struct compose_project *project, struct err_no
                             DOC_SERVICES_MAX);
     }
     project->name = compose_to_dns_label(project, name);
-    project->hosts = retain_json_in_project(project, json_object());
-    project->volumes = retain_json_in_project(project, json_object());
+    project->hosts = compose_retain(project, json_object());
+    project->volumes = compose_retain(project, json_object());
     for (size_t i = 0; i < COMPOSE_LEVELS; i++) {
-        project->report[i] = retain_json_in_project(project, json_object());
+        project->report[i] = compose_retain(project, json_object());
     }
     project->services = mem_alloc_array(json_object_size(services), sizeof(*project->services));
     name_services(project, services);
     compose_expand_volumes_from(project);
-    project->whole = retain_json_in_project(project, json_deep_copy(project->in));
+    project->whole = compose_retain(project, json_deep_copy(project->in));
     mark_services_that_are_jobs(project);
     compose_move_sidecar_ports(project);
     for (size_t i = 0; i < project->count; i++) {
         translate_service(&project->services[i]);
     }
+    TRY(compose_replace_services(project, note));
     for (size_t i = 0; i < project->count; i++) {
+        if (!project->services[i].is_rejected && !project->services[i].is_replaced) {
+            validate_translated_service(&project->services[i]);
+        }
         compose_check_links(&project->services[i]);
     }
     for (size_t i = 0; i < project->count; i++) {
@@ -420,9 +434,11 @@ static enum err unescape_and_parse_config(struct bytes config, json_t **ret_root
 }
 
 enum err compose_translate(struct bytes config, const char *dir, const char *home,
-                           struct compose_result *result, struct err_note *note)
+                           struct flag_texts replace, struct compose_result *result,
+                           struct err_note *note)
 {
-    struct compose_project project = {.dir = dir, .home = home, .result = result};
+    struct compose_project project = {
+        .dir = dir, .home = home, .replace = replace, .result = result};
     *result = (struct compose_result){.files = json_object()};
     buf_init(&result->file, COMPOSE_BYTES_MAX);
     buf_init(&result->report, COMPOSE_BYTES_MAX);

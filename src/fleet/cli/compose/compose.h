@@ -8,6 +8,7 @@
 #ifndef COMPOSE_COMPOSE_H
 #define COMPOSE_COMPOSE_H
 
+#include "flags/flags.h"
 #include "json_in/json_in.h"
 
 enum {
@@ -28,10 +29,13 @@ struct compose_result {
 };
 
 /* Translates `config`. `dir` is the absolute path of the directory for the service file, and `home`
- * is the user's home directory. Looks at the sources of bind mounts, but changes no file. Returns
- * ERR_BAD_INPUT or ERR_TOO_LARGE with a note. Call compose_result_done in either case. */
+ * is the user's home directory. `replace` has the values of --replace. Looks at the sources of bind
+ * mounts, but changes no file. Returns ERR_BAD_INPUT or ERR_TOO_LARGE with a note, or ERR_NOT_FOUND
+ * with a note if a value of `replace` is not a service that can be replaced. Call
+ * compose_result_done in either case. */
 ERR_CHECKED enum err compose_translate(struct bytes config, const char *dir, const char *home,
-                                       struct compose_result *result, struct err_note *note);
+                                       struct flag_texts replace, struct compose_result *result,
+                                       struct err_note *note);
 void compose_result_done(struct compose_result *result);
 
 /* True if a volume's name, without its project, or its path in the container suggests files that

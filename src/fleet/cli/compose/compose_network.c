@@ -4,6 +4,8 @@
 #include "manifest/manifest_container.h"
 #include "text/text.h"
 
+#include <regex.h>
+
 /* The default listeners of a node. */
 static const struct {
     uint16_t port;
@@ -16,6 +18,14 @@ static const struct {
     {8500, false, "http"},      {8600, true, "dns"},           {8761, false, "eureka"},
     {9411, false, "zipkin"}};
 
+/* The usual ports of Node.js's inspector and of LiveReload. */
+#define DEBUGGER_PORTS " 5858 9229 9230 35729 "
+/* Those of Delve, Java and debugpy. Published images, such as Rasa and n8n, serve on them too. */
+#define DEBUGGER_PORTS_IF_BUILT " 2345 5005 5678 40000 "
+/* A regular expression for the options that start a debugger at the port that follows. */
+#define DEBUGGER_OPTIONS                                                                           \
+    "(--inspect[-a-z]*=|jdwp[=:][^ ]*address=|(debugpy|dlv)[ \"][^;&]*--listen[= \",]+)([^, ]*:)?"
+
 /* Reads the port number at the start of `text`. Returns 0 if there is none. */
 static unsigned read_port(const char *text)
 {
@@ -25,13 +35,47 @@ static unsigned read_port(const char *text)
     return ok && port <= UINT16_MAX ? (unsigned)port : 0;
 }
 
-/* Makes a port reachable. The first TCP port is the main one. If there are too many ports, rejects
- * the service and returns false. */
+/* A usual port of a debugger counts only if the service has another port. */
+static bool is_debugger_port(const struct compose_service *service, unsigned port)
+{
+    const json_t *own = compose_definition(service);
+    const char *word = compose_sprintf(service->project, " %u ", port);
+    const bool is_usual =
+        strstr(DEBUGGER_PORTS, word) != NULL ||
+        (json_object_get(own, "build") != NULL && strstr(DEBUGGER_PORTS_IF_BUILT, word) != NULL);
+    bool has_other = false;
+    JSON_IN_FOREACH (entry, json_object_get(own, "ports")) {
+        has_other |= json_integer_value(json_object_get(entry, "target")) != port;
+    }
+    JSON_IN_FOREACH (entry, json_object_get(own, "expose")) {
+        has_other |= read_port(json_string_value(entry)) != port;
+    }
+    regex_t option;
+    check_allocated(regcomp(&option,
+                            compose_sprintf(service->project, DEBUGGER_OPTIONS "%u[^0-9.]", port),
+                            REG_EXTENDED | REG_NOSUB) == 0);
+    char *text = json_dumps(own, JSON_COMPACT);
+    const bool is_started = text != NULL && regexec(&option, text, 0, NULL, 0) == 0;
+    mem_free(text);
+    regfree(&option);
+    return is_started || (is_usual && has_other);
+}
+
+/* Makes a port reachable. The first TCP port that is not a debugger's is the main one. If there are
+ * too many ports, rejects the service and returns false. */
 static bool add_port(struct compose_service *service, unsigned port, const char *suffix)
 {
     const char *text = compose_sprintf(service->project, "%u%s", port, suffix);
     const json_t *main_port = json_object_get(service->out, "port");
-    if (main_port == NULL && suffix[0] == '\0') {
+    const bool may_be_main = main_port == NULL && suffix[0] == '\0';
+    if (may_be_main && is_debugger_port(service, port)) {
+        service->has_debugger = true;
+        compose_append_output_if_new(service, "expose", text);
+        compose_add_report_message(service, COMPOSE_WARNING,
+                                   "ports: %u looks like a debugger's port, so it is not the main "
+                                   "port; remove it for production",
+                                   port);
+    } else if (may_be_main) {
         compose_set_output(service, "port", text);
     } else if (!bytes_eq_str(json_in_text(main_port), text)) {
         compose_append_output_if_new(service, "expose", text);
@@ -56,7 +100,8 @@ static void report_port_collision(struct compose_service *service, unsigned port
         if (NODE_PORTS[i].port == port && (!is_udp || NODE_PORTS[i].has_udp)) {
             compose_add_report_message(
                 service, COMPOSE_WARNING,
-                "ports: the nodes use port %u by default, so the deployment can fail; publish "
+                "ports: the nodes use port %u by default, so flotilla deploy can reject it; "
+                "publish "
                 "another port, use \"route\" for HTTP, or move the server's --%s listener",
                 port, NODE_PORTS[i].flag);
         }
@@ -230,7 +275,7 @@ void compose_translate_ports(struct compose_service *service)
         is_main = is_main || read_port(json_string_value(entry)) == own;
     }
     if (own > 0 && is_main && strcmp(variable, compose_sprintf(project, "%u", own)) == 0) {
-        (void)add_port(service, own, "");
+        compose_set_output(service, "port", variable);
     }
     for (size_t i = 0; i < json_array_size(ports); i++) {
         translate_port(service, json_array_get(ports, i));

@@ -130,17 +130,12 @@ static json_t *all_services(const struct compose_service *service)
     return json_object_get(service->project->whole, "services");
 }
 
-static json_t *definition_of(const struct compose_service *service)
-{
-    return json_object_get(all_services(service), service->original);
-}
-
 /* ---- databases ------------------------------------------------------------------------------- */
 
-static bool has_database_name(const struct compose_service *service)
+bool compose_has_database_name(const struct compose_service *service)
 {
     struct bytes name = bytes_of_str(service->original);
-    struct bytes image = image_name(definition_of(service));
+    struct bytes image = image_name(compose_definition(service));
     if (has_word(DATABASE_CLIENTS, name) && !has_word(DATABASES, image)) {
         return false;
     }
@@ -169,7 +164,7 @@ static bool names_database_file(const struct compose_service *service)
                                            "jdbc:h2:*[./~]/*", "jdbc:h2:file:*", "jdbc:derby:*"};
     const char *name;
     json_t *value;
-    json_object_foreach(json_object_get(definition_of(service), "environment"), name, value)
+    json_object_foreach(json_object_get(compose_definition(service), "environment"), name, value)
     {
         for (size_t i = 0; i < COUNT_OF(PATTERNS) && json_is_string(value); i++) {
             if (fnmatch(PATTERNS[i], json_string_value(value), FNM_CASEFOLD) == 0) {
@@ -202,7 +197,7 @@ static bool is_served_by_other(const struct compose_service *service, struct byt
     const json_t *source = NULL;
     const char *name;
     json_t *other;
-    JSON_IN_FOREACH (mount, json_object_get(definition_of(service), "volumes")) {
+    JSON_IN_FOREACH (mount, json_object_get(compose_definition(service), "volumes")) {
         if (bytes_eq(json_in_text(json_object_get(mount, "target")), target)) {
             source = json_object_get(mount, "source");
         }
@@ -212,7 +207,7 @@ static bool is_served_by_other(const struct compose_service *service, struct byt
         const bool has_ports = json_array_size(json_object_get(other, "ports")) > 0 ||
                                json_array_size(json_object_get(other, "expose")) > 0;
         JSON_IN_FOREACH (mount, json_object_get(other, "volumes")) {
-            if (other != definition_of(service) &&
+            if (other != compose_definition(service) &&
                 json_equal(json_object_get(mount, "source"), source) &&
                 (is_web_server(name, other) ||
                  (has_ports && json_is_true(json_object_get(mount, "read_only"))))) {
@@ -302,7 +297,7 @@ static bool is_called(const struct compose_service *service, bool has_command)
     {
         const bool depends =
             json_object_get(json_object_get(other, "depends_on"), service->original) != NULL;
-        if (other != definition_of(service) &&
+        if (other != compose_definition(service) &&
             ((depends && (!has_command || is_web_server(name, other))) ||
              mentions_host(service->project, other, service->original))) {
             return true;
@@ -313,7 +308,7 @@ static bool is_called(const struct compose_service *service, bool has_command)
 
 bool compose_is_likely_one_shot(const struct compose_service *service)
 {
-    const json_t *own = definition_of(service);
+    const json_t *own = compose_definition(service);
     return json_object_get(service->out, "port") == NULL &&
            json_object_get(own, "healthcheck") == NULL &&
            (has_word(ONE_SHOTS, bytes_of_str(service->original)) ||
@@ -325,7 +320,7 @@ bool compose_is_likely_one_shot(const struct compose_service *service)
 /* Returns the order for a single instance that keeps no data, or only plain files. */
 static const char *order_by_role(const struct compose_service *service)
 {
-    const json_t *own = definition_of(service);
+    const json_t *own = compose_definition(service);
     const struct bytes name = bytes_of_str(service->original);
     const bool has_command = json_array_size(json_object_get(own, "command")) > 0 ||
                              json_array_size(json_object_get(own, "entrypoint")) > 0;
@@ -397,7 +392,8 @@ void compose_choose_rollout_order(struct compose_service *service)
                          &volume);
     }
     const char *order = given != NULL ? given : is_single ? order_by_role(service) : START_FIRST;
-    if (data == WRITES_DATABASE || has_database_name(service) || has_database_port(service)) {
+    if (data == WRITES_DATABASE || compose_has_database_name(service) ||
+        has_database_port(service)) {
         order = order_for_database(service, given);
         if (!is_single && shared > WRITES_SERVED_FILES) {
             compose_add_report_message(

@@ -13,6 +13,7 @@
 enum compose_report_section {
     COMPOSE_REJECTED, /* the service is written only as a comment */
     COMPOSE_COMMAND,  /* a command to run before the first deployment */
+    COMPOSE_BUILT_IN, /* Flotilla replaces the service, or can replace it */
     COMPOSE_WARNING,  /* the service may behave differently */
     COMPOSE_NOTE,
     COMPOSE_LEVELS
@@ -26,13 +27,16 @@ struct compose_service {
     json_t *out; /* the keys of the service file */
     bool is_job;
     bool is_rejected;
-    bool is_disabled; /* has 0 replicas */
+    bool is_disabled; /* has 0 replicas, or is replaced */
+    bool is_replaced;
+    bool has_debugger;
 };
 
 /* The state of the translation of one Compose project. */
 struct compose_project {
     const char *dir;
     const char *home;
+    struct flag_texts replace;
     const char *name;
     json_t *in;
     const json_t *whole; /* a copy of the input, with only `volumes_from` resolved */
@@ -53,6 +57,10 @@ const char *compose_sprintf(struct compose_project *project, const char *format,
     __attribute__((format(printf, 2, 3)));
 /* Converts `text` to a valid name of a service or volume. */
 const char *compose_to_dns_label(struct compose_project *project, const char *text);
+/* Keeps `value` until the translation ends, and returns it. Steals the reference. */
+json_t *compose_retain(struct compose_project *project, json_t *value);
+/* Returns the service's keys as the compose file has them. */
+json_t *compose_definition(const struct compose_service *service);
 /* Returns the service with this name in the compose file, or NULL. */
 struct compose_service *compose_find_service(struct compose_project *project, const char *original);
 
@@ -156,14 +164,29 @@ const char *compose_private_file_permissions(struct compose_project *project, co
 void compose_expand_volumes_from(struct compose_project *project);
 /* Adds subpaths and options to the `volumes` that compose_translate_storage has written. */
 void compose_translate_volume_options(struct compose_service *service);
+/* True if the name or the image of the service is that of a database or a broker. */
+bool compose_has_database_name(const struct compose_service *service);
 /* Sets rollout.order. Runs last, because it depends on the other keys of the output. */
 void compose_choose_rollout_order(struct compose_service *service);
+
+/* ---- compose_replace.c, compose_prometheus.c ------------------------------------------------- */
+
+/* Reports the services that Flotilla can replace, and replaces those that `replace` selects. Runs
+ * after all services are translated. Fails with ERR_NOT_FOUND and a note. */
+ERR_CHECKED enum err compose_replace_services(struct compose_project *project,
+                                              struct err_note *note);
+/* Sets `metrics` in those of `drafts`, a copy of the project's services, that the Prometheus
+ * `server` scrapes. Returns a description of what would be lost, or NULL. */
+const char *compose_import_scrape_targets(const struct compose_service *server,
+                                          struct compose_service *drafts);
 
 /* ---- compose_report.c ------------------------------------------------------------------------ */
 
 /* Adds a message about the service to the report. */
 void compose_add_report_message(struct compose_service *service, enum compose_report_section level,
                                 const char *format, ...) __attribute__((format(printf, 3, 4)));
+/* Removes the messages about the service, and its keys that the report would name later. */
+void compose_withdraw_report_messages(struct compose_service *service);
 /* Rejects the service if it needs privileges, devices, the host's namespaces, or another key that
  * is not supported and that it would not work without. */
 void compose_reject_unsupported_keys(struct compose_service *service);

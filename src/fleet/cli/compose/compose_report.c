@@ -115,6 +115,22 @@ void compose_add_report_message(struct compose_service *service, enum compose_re
     json_decref(text);
 }
 
+void compose_withdraw_report_messages(struct compose_service *service)
+{
+    const char *message;
+    json_t *names;
+    void *next;
+    (void)json_object_clear(service->in);
+    for (size_t level = 0; level < COMPOSE_LEVELS; level++) {
+        json_object_foreach_safe(service->project->report[level], next, message, names)
+        {
+            if (json_object_del(names, service->original) == 0 && json_object_size(names) == 0) {
+                (void)json_object_del(service->project->report[level], message);
+            }
+        }
+    }
+}
+
 static bool is_nonempty_json_value(json_t *value)
 {
     const char *key;
@@ -248,9 +264,9 @@ static void write_printable_text(struct writer *w, const char *text)
 
 void compose_write_report(struct compose_project *project, struct writer *w)
 {
-    static const char *const HEADINGS[COMPOSE_LEVELS] = {"\nRejected services:\n",
-                                                         "\nRun before the first deployment:\n",
-                                                         "\nWarnings:\n", "\nNotes:\n"};
+    static const char *const HEADINGS[COMPOSE_LEVELS] = {
+        "\nRejected services:\n", "\nRun before the first deployment:\n",
+        "\nBuilt into Flotilla:\n", "\nWarnings:\n", "\nNotes:\n"};
     for (size_t level = 0; level < COMPOSE_LEVELS; level++) {
         const char *message;
         json_t *names;

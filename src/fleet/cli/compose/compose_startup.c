@@ -89,6 +89,10 @@ static const char *choose_worker_delay(const struct compose_service *service)
     const struct service_relations relations = find_relations(all, service->original);
     const bool has_ports = json_array_size(json_object_get(own, "ports")) > 0 ||
                            json_array_size(json_object_get(own, "expose")) > 0;
+    if (service->has_debugger && json_object_get(service->out, "port") == NULL &&
+        compose_get_key(service->out, "health.ready") == NULL) {
+        return "30s";
+    }
     if (service->is_job || relations.is_awaited ||
         compose_get_key(service->out, "health.ready") != NULL ||
         json_object_get(service->out, "publish") != NULL ||

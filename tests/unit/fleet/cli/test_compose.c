@@ -29,7 +29,8 @@ static enum err translate(const char *config, struct err_note *note)
         write_raw(&w, *at == '~' ? bytes_of_str(dir) : bytes_of(*at == '\'' ? "\"" : at, 1));
     }
     compose_result_done(&result);
-    const enum err err = compose_translate(buf_bytes(&json), dir, "/home/me", &result, note);
+    const enum err err =
+        compose_translate(buf_bytes(&json), dir, "/home/me", (struct flag_texts){0}, &result, note);
     buf_done(&json);
     return err;
 }
@@ -324,6 +325,31 @@ static void ports_come_from_the_service_itself(void **state)
     REPORTS("\"2-1\" is not imported");
 }
 
+static void a_debugger_does_not_get_the_main_port(void **state)
+{
+    static const char *const CASES[][2] = {
+        {"'expose': ['9229', '3000']", "port: 3000"},
+        {"'ports': [{'target': 9229}, {'target': 3000}]", "port: 3000"},
+        {"'expose': ['5005', '80'], 'build': {'context': '~'}", "port: 80"},
+        {"'expose': ['7', '80'], 'command': ['node', '--inspect=0.0.0.0:7', 'a.js']", "port: 80"},
+        {"'expose': ['7', '80'], 'command': ['debugpy', '--listen', '0.0.0.0:7']", "port: 80"},
+        {"'expose': ['7', '80'], 'command': ['sh', '-c', 'dlv exec --listen=:7 a']", "port: 80"},
+        {"'expose': ['7'], 'environment': {'A': '-agentlib:jdwp=server=y,address=*:7'}",
+         "worker_after: 30s"},
+        {"'expose': ['7', '70'], 'command': ['node', '--inspect=70']", "port: 7\n"},
+        {"'expose': ['5678', '5679']", "port: 5678"},
+        {"'expose': ['9229'], 'ports': [{'target': 9229}]", "port: 9229"},
+        {"'expose': ['80', '9229'], 'environment': {'PORT': '9229'}", "port: 9229"},
+    };
+    char services[512];
+    (void)state;
+    for (size_t i = 0; i < COUNT_OF(CASES); i++) {
+        (void)snprintf(services, sizeof(services), "'a': {'image': 'x', %s}", CASES[i][0]);
+        import_services(services);
+        HAS(CASES[i][1]);
+    }
+}
+
 static void all_ports_are_imported_or_the_service_is_rejected(void **state)
 {
     (void)state;
@@ -595,6 +621,7 @@ int main(void)
         cmocka_unit_test(any_text_survives_the_service_file),
         cmocka_unit_test(passwords_and_secrets_are_named),
         cmocka_unit_test(ports_come_from_the_service_itself),
+        cmocka_unit_test(a_debugger_does_not_get_the_main_port),
         cmocka_unit_test(all_ports_are_imported_or_the_service_is_rejected),
         cmocka_unit_test(a_number_that_is_lowered_is_reported),
         cmocka_unit_test(a_service_that_others_wait_to_complete_becomes_a_job),

@@ -27,7 +27,8 @@ static void import_services(const char *services)
         *at = '"';
     }
     compose_result_done(&result);
-    assert_int_equal(compose_translate(bytes_of_str(config), "/p", "/home/me", &result, &note),
+    assert_int_equal(compose_translate(bytes_of_str(config), "/p", "/home/me",
+                                       (struct flag_texts){0}, &result, &note),
                      ERR_OK);
 }
 
