@@ -299,15 +299,16 @@ static int replace_project_file(const struct addition *a, const char *path, stru
 static int extend_django_settings(struct addition *a, struct bytes dir)
 {
     struct detected_project *p = &a->project;
-    char name[PATH_MAX];
-    char path[2 * PATH_MAX];
+    char path[PATH_MAX];
     const bool is_top = dir.len == 0 || bytes_eq_str(dir, ".");
-    (void)snprintf(name, sizeof(name), "%.*s%s" DJANGO_SETTINGS, is_top ? 0 : (int)dir.len,
-                   is_top ? "" : (const char *)dir.data, is_top ? "" : "/");
+    if (snprintf(path, sizeof(path), "%s/%.*s%s" DJANGO_SETTINGS, a->dir, is_top ? 0 : (int)dir.len,
+                 is_top ? "" : (const char *)dir.data, is_top ? "" : "/") >= PATH_MAX) {
+        return CLIENT_OK; /* no file has such a path */
+    }
+    char *name = path + strlen(a->dir) + 1;
     const struct bytes settings = project_read_file(p, name);
     if (settings.len > 0 && !project_text_has(settings, "DATABASE_URL") &&
         buf_append(&p->scratch, project_template_content("django_database.py")) == ERR_OK) {
-        (void)snprintf(path, sizeof(path), "%s/%s", a->dir, name);
         CLIENT_TRY(replace_project_file(a, path, buf_bytes(&p->scratch)));
         text_hide_controls((uint8_t *)name, strlen(name));
         (void)printf("Changed %s, so that Django uses DATABASE_URL. The data of its previous "

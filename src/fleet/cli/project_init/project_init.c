@@ -23,6 +23,7 @@
 enum {
     /* Limit (bytes): A file of a project that `flotilla init` reads. */
     PROJECT_FILE_MAX = 4 * 1024 * 1024,
+    PARENT_PATH_MAX = 1024,
     HOST_TEXT_MAX = 253,
     SHOWN_MAX = 256
 };
@@ -140,7 +141,7 @@ static enum err collect_secret_patterns(struct detected_project *p, struct buf *
     const size_t top = upload_gitignore_find_repository(path);
     memcpy(path + strlen(path), "/", sizeof("/"));
     for (const char *at = strchr(path + top, '/'); at != NULL; at = strchr(at + 1, '/')) {
-        char name[PATH_MAX];
+        char name[PARENT_PATH_MAX];
         size_t len = 0;
         for (const char *rest = at + 1; *rest != '\0' && len < sizeof(name) / 2; rest++) {
             len += *rest == '/' ? (size_t)snprintf(name + len, sizeof(name) - len, "../") : 0;
@@ -209,14 +210,14 @@ static int exclude_secrets_from_image(struct detected_project *p, int dir)
 /* `path` is a directory of the project, followed by .dockerignore or by a file of .flotilla. */
 static int create_listed_file(struct detected_project *p, struct bytes path)
 {
-    char dir[PATH_MAX + PROJECT_WORD_MAX];
+    char *dir = mem_alloc(PATH_MAX + SHOWN_MAX);
     char name[SHOWN_MAX];
     CHECK_OK(bytes_to_cstr(path, name, sizeof(name)));
     const char *file = basename(name);
     const bool is_image = strcmp(file, ".dockerignore") == 0;
     const int len = (int)(file - name) - (is_image ? 0 : (int)strlen(SUPPORT_DIRECTORY "/"));
     const char *top = p->dir;
-    (void)snprintf(dir, sizeof(dir), "%s/%.*s", top, len, name);
+    (void)snprintf(dir, PATH_MAX + SHOWN_MAX, "%s/%.*s", top, len, name);
     project_set(p, "dir", "%.*s", len, name);
     p->dir = dir;
     const int fd = open(dir, O_PATH | O_DIRECTORY | O_CLOEXEC);
@@ -226,6 +227,7 @@ static int create_listed_file(struct detected_project *p, struct bytes path)
         (void)close(fd);
     }
     p->dir = top;
+    mem_free(dir);
     return code;
 }
 
