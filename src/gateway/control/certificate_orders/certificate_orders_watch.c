@@ -40,7 +40,7 @@ static void on_host_resolved(struct resolver_lookup *lookup, enum err err,
     }
 }
 
-static void look_up_host(struct certificate_order_controller *orders, struct watched_host *host)
+static void resolve_host(struct certificate_order_controller *orders, struct watched_host *host)
 {
     struct host_watch *watch = &orders->watch;
     if (watch->resolver == NULL) {
@@ -58,7 +58,7 @@ static void forget_host(struct watched_host *host)
     *host = (struct watched_host){0};
 }
 
-static void look_up_hosts(struct loop_timer *timer)
+static void poll_hosts(struct loop_timer *timer)
 {
     struct certificate_order_controller *orders =
         CONTAINER_OF(timer, struct certificate_order_controller, watch.timer);
@@ -67,8 +67,8 @@ static void look_up_hosts(struct loop_timer *timer)
         if (!node_is_leader(orders->controller.node)) {
             forget_host(host);
         } else if (host->orders != NULL) {
-            look_up_host(orders, host);
-            loop_timer_after(orders->controller.loop, timer, LOOKUP_INTERVAL, look_up_hosts);
+            resolve_host(orders, host);
+            loop_timer_after(orders->controller.loop, timer, LOOKUP_INTERVAL, poll_hosts);
         }
     }
 }
@@ -119,12 +119,12 @@ void orders_watch_update(struct certificate_order_controller *orders)
             CHECK(host != NULL);
             host->orders = orders;
             CHECK_OK(bytes_to_cstr(scan->unvalidated[i].name, host->name, sizeof(host->name)));
-            look_up_host(orders, host);
+            resolve_host(orders, host);
         }
         order_if_changed(host, scan->unvalidated[i]);
     }
     if (scan->unvalidated_count > 0 && !loop_timer_is_set(&watch->timer)) {
-        loop_timer_after(orders->controller.loop, &watch->timer, LOOKUP_INTERVAL, look_up_hosts);
+        loop_timer_after(orders->controller.loop, &watch->timer, LOOKUP_INTERVAL, poll_hosts);
     }
 }
 

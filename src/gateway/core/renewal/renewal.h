@@ -4,8 +4,8 @@
  * clocks does not move it. The wall clock is compared only with the dates in certificates.
  *
  * Invariants:
- *   1. Unless an operator intervenes or its DNS records change, a failing host is tried at most five
- *      times in an hour, which is Let's Encrypt's limit for failed validations.
+ *   1. Unless an operator intervenes or its DNS records change, a failing host is tried at most
+ *      five times in an hour, which is Let's Encrypt's limit for failed validations.
  *   2. A certificate is removed only if both clocks say that it has expired. */
 #ifndef RENEWAL_RENEWAL_H
 #define RENEWAL_RENEWAL_H

@@ -90,17 +90,22 @@ static void a_new_leader_observes_the_step_itself(void **state)
     assert_int_equal(read_deployment().step, 1);
 }
 
+static bool is_conclusive(uint64_t responses, uint64_t errors, uint64_t slow,
+                          uint64_t stable_errors)
+{
+    return canary_is_within_limits(&(struct canary_error_and_slow_counts){responses, errors, slow},
+                                   &(struct canary_error_and_slow_counts){100, stable_errors, 0},
+                                   &(struct manifest_fail){.errors = 10});
+}
+
 static void errors_above_the_limit_are_not_conclusive(void **state)
 {
     (void)state;
-    typedef struct canary_error_and_slow_counts counts;
-    const struct manifest_fail limit = {.errors = 10};
-    const counts clean = {1000, 0, 0};
-    assert_false(canary_is_within_limits(&(counts){49, 0, 0}, &clean, &limit));
-    assert_true(canary_is_within_limits(&(counts){50, 0, 0}, &clean, &limit));
-    assert_false(canary_is_within_limits(&(counts){50, 1, 0}, &clean, &limit));
-    assert_false(canary_is_within_limits(&(counts){50, 0, 1}, &clean, &limit));
-    assert_true(canary_is_within_limits(&(counts){50, 1, 0}, &(counts){100, 2, 0}, &limit));
+    assert_false(is_conclusive(49, 0, 0, 0));
+    assert_true(is_conclusive(50, 0, 0, 0));
+    assert_false(is_conclusive(50, 1, 0, 0));
+    assert_false(is_conclusive(50, 0, 1, 0));
+    assert_true(is_conclusive(50, 1, 0, 2));
 }
 
 static void an_instance_that_fails_verification_fails_its_release(void **state)
