@@ -101,7 +101,7 @@ def a_missing_runtime_is_reported_before_the_upload() -> None:
 
 
 def a_certificate_is_ordered_again_when_dns_changes() -> None:
-    def row() -> dict:
+    def row() -> dict[str, str]:
         rows = node.request("GET", "/v1/flotilla/certificates").json()["certificates"]
         return next((one for one in rows if one["name"] == "late.example"), {})
 
@@ -120,8 +120,18 @@ def a_certificate_is_ordered_again_when_dns_changes() -> None:
     wait_until("the certificate is issued", lambda: row()["state"] == "valid", 100, 0.1)
 
 
-def main() -> int:
-    global cluster, node, ca, hosts
+CASES = [a_release_whose_page_fails_never_becomes_stable, a_5xx_at_the_gateway_changes_the_exit_code_only_with_the_key,
+         wrong_dns_records_are_reported, an_adaptive_deploy_returns_when_monitoring_begins, a_missing_runtime_is_reported_before_the_upload,
+         a_certificate_is_ordered_again_when_dns_changes]
+
+if __name__ == "__main__":
+    if machines.INSIDE not in os.environ:
+        # With its own processes, everything that was deployed ends with the test.
+        NAMESPACES = ["unshare", "--net", "--mount", "--pid", "--fork", "--mount-proc", "--kill-child"]
+        if subprocess.run([*NAMESPACES, "true"], capture_output=True).returncode != 0:
+            sys.exit(rig.skip_all("no namespaces here"))
+        sys.exit(subprocess.run([*NAMESPACES, sys.executable, *sys.argv], env={**os.environ, machines.INSIDE: "1"}).returncode)
+    machines.run("ip", "link", "set", "lo", "up")
     with Machines(2) as cluster, pebble.Pebble(cluster.root, {}) as ca:
         node, hosts = cluster.all[0], pathlib.Path(cluster.root, "hosts")
         os.chmod(cluster.root, 0o755)
@@ -137,25 +147,8 @@ def main() -> int:
         node.start("--public")
         try:
             wait_until("the node leads", lambda: cluster.says(node, 1, 1), 60, 0.1)
-            return rig.run_cases([case for case in CASES if not sys.argv[2:] or case.__name__ in sys.argv[2:]])
+            status = rig.run_cases([case for case in CASES if not sys.argv[2:] or case.__name__ in sys.argv[2:]])
         finally:
             node.stop(signal.SIGKILL)
             signal_shims(cluster.root, signal.SIGKILL)
-
-
-CASES = [a_release_whose_page_fails_never_becomes_stable, a_5xx_at_the_gateway_changes_the_exit_code_only_with_the_key,
-         wrong_dns_records_are_reported, an_adaptive_deploy_returns_when_monitoring_begins, a_missing_runtime_is_reported_before_the_upload,
-         a_certificate_is_ordered_again_when_dns_changes]
-cluster: Machines
-node: machines.Machine
-ca: pebble.Pebble
-hosts: pathlib.Path
-
-if __name__ == "__main__":
-    if machines.INSIDE in os.environ:
-        sys.exit(machines.run_in_own_network(main))
-    # With its own processes, everything that was deployed ends with the test.
-    NAMESPACES = ["unshare", "--net", "--mount", "--pid", "--fork", "--mount-proc", "--kill-child"]
-    if subprocess.run([*NAMESPACES, "true"], capture_output=True).returncode != 0:
-        sys.exit(rig.skip_all("no namespaces here"))
-    sys.exit(subprocess.run([*NAMESPACES, sys.executable, *sys.argv], env={**os.environ, machines.INSIDE: "1"}).returncode)
+    sys.exit(status)
