@@ -6,6 +6,7 @@
  *   rollout.c                  loads the rows and writes the plan
  *   rollout_release.c          advances the phases of a release, and sets the instance count
  *   rollout_failure.c          decides whether a candidate release has failed
+ *   rollout_step.c             decides when a canary step is over
  *   rollout_release_command.c  runs the `release` command
  *   rollout_reconcile.c          starts and stops server instances to match the phase and the count
  *   rollout_rebalance.c        moves instances to even out their spread
