@@ -56,7 +56,7 @@ def a_failing_instance_is_left_alone_and_probed_back():
 
 
 def a_request_that_no_machine_acknowledges_goes_to_another_instance() -> None:
-    """A socket filter that drops every packet stands for a machine without power."""
+    """A socket filter that drops every packet stands for a machine that no longer receives. It still retransmits its last response."""
     def status() -> int:
         return rig.ask(node.gateway, "GET", "/", headers={"X-Service": "unplugged"}).status
 
@@ -74,6 +74,8 @@ def a_request_that_no_machine_acknowledges_goes_to_another_instance() -> None:
         instance = {"Name": "unplugged", "ID": str(origin.port), "Address": "127.0.0.1", "Port": origin.port}
         rig.ask(node.http, "PUT", "/v1/agent/service/register", json.dumps(instance))
     wait_until("both have a connection", lambda: status() == 200 and stays.connections and lost.connections)
+    while len(lost.requests) < 6:  # after a few requests, the gateway's kernel delays its acknowledgements
+        check(status() == 200, "a request has failed")
     for connection in lost.connections:
         connection.setsockopt(socket.SOL_SOCKET, so_attach_filter, struct.pack("HP", 1, ctypes.addressof(drop)))
     wait_until("a request was dropped", has_dropped_packets)

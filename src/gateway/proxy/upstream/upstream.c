@@ -251,8 +251,11 @@ bool gw_upstream_is_silent(const struct gw_upstream *upstream, clk_ns time)
 {
     struct tcp_info info = {0};
     socklen_t len = sizeof(info);
-    return getsockopt(upstream->net.tcp.fd, IPPROTO_TCP, TCP_INFO, &info, &len) == 0 &&
-           info.tcpi_retransmits > 0 && CLK_MS(info.tcpi_last_ack_recv) >= time;
+    if (getsockopt(upstream->net.tcp.fd, IPPROTO_TCP, TCP_INFO, &info, &len) != 0) {
+        return false;
+    }
+    /* A machine that sends but no longer receives repeats its old acknowledgement. */
+    return info.tcpi_retransmits > (CLK_MS(info.tcpi_last_ack_recv) >= time ? 0 : 1);
 }
 
 void gw_upstream_pause(struct gw_upstream *upstream)
