@@ -129,6 +129,9 @@
       default: {project.error: '{{reason}}'}
     - when: is_library
       set: {project.error: 'No module of the project starts a server. Name the command in a Procfile, as "web: COMMAND".'}
+    - file: '*'
+      no_file: start.sh
+      set: {project.error: 'No known project type was detected. Add a Dockerfile, or name the command in a Procfile, as "web: COMMAND".'}
     - set: {service: 'yes', unknown: 'yes', template: plain.yaml, command: ./start.sh, name: '{{folder|name}}', upload: .}
       add: {steps: Set "run" to the command that starts your service}
 

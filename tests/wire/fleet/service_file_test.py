@@ -226,7 +226,7 @@ def init_stops_without_a_command_or_an_entry_point() -> None:
     rows: list[tuple[dict[str, str | bytes], str]] = [
         ({"requirements.txt": ""}, "Procfile"), ({"package.json": package(start="vite")}, "no production command"), ({"Gemfile": ""}, "Dockerfile"),
         ({"package.json": package("@sveltejs/kit", build="vite build")}, "adapter-node"), ({"go.mod": "", "a.go": "package a"}, "no main package"),
-        ({"pom.xml": pom(modules=("common",)), "common/pom.xml": pom()}, "No module"), (two, "result, vote")]
+        ({"pom.xml": pom(modules=("common",)), "common/pom.xml": pom()}, "No module"), (two, "result, vote"), ({"main.zig": ""}, "Dockerfile")]
     for files, message in rows:
         directory = project(files)
         check(message in run(directory, "init", code=1).stderr and not (directory / "flotilla.yaml").exists(), files)
