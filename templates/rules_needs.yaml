@@ -54,6 +54,30 @@
     - when: database
       add: {'project.users_of_{{database}}': '{{name}}'}
       why: 'It uses a database ({{database}}).'
+    # Variables such as DB_USER get the settings that "flotilla add" writes. Without a variable for the port, the
+    # application needs the standard port, which only the name "db" has.
+    - when: database
+      unless: {django: '', spring: '', source: '\bDATABASE_URL\b'}
+      set: {db_prefix: '(PROD_|PRODUCTION_)?(DB_|DATABASE_|POSTGRES_|POSTGRESQL_|PG_?|MYSQL_|TYPEORM_)'}
+      then:
+        - each: {source: '\b({{db_prefix}}(HOST|HOSTNAME|SERVER|PORT|USER|USERNAME|PASS|PASSWORD|NAME|DATABASE|DB|DIALECT))\b'}
+          add: {db_variables: '{{1}}'}
+        - when: {db_variables: ['(HOST|HOSTNAME|SERVER)$', 'PASS(WORD)?$']}
+          why: 'It reads {{db_variables|list}}, which get the settings of the database that flotilla add creates.'
+          each: {db_variables: '(.+)'}
+          set: {variable: '{{1}}'}
+          add: {provided: '{{variable}}'}
+          first:
+            - when: {variable: '^DB_(HOST|PORT)$', db_variables: 'PORT$'}
+            - when: {variable: '(HOST|HOSTNAME|SERVER)$'}
+              first: [{when: {db_variables: 'PORT$'}, add: {env: '{{variable}}: ${DB_HOST}'}}, {add: {env: '{{variable}}: db'}}]
+            - when: {variable: 'PORT$'}
+              add: {env: '{{variable}}: ${DB_PORT}'}
+            - when: {variable: 'PASS(WORD)?$'}
+              add: {env: '{{variable}}: secret:db-password'}
+            - when: {variable: 'DIALECT$'}
+              add: {env: '{{variable}}: {{database}}'}
+            - add: {env: '{{variable}}: app'}
     - when: {libraries: '\b(io)?redis\b'}
       add: {project.users_of_redis: '{{name}}'}
       why: It has a Redis client.
