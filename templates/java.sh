@@ -1,7 +1,8 @@
 #!/bin/sh
 # Runs the node's Java if it is new enough, or else the runtime in the release.
-needed=$(cat java-version)
-for java in java vendor/bin/java; do
+here=$(dirname "$0")
+needed=$(cat "$here/java-version")
+for java in java "$here/vendor/bin/java"; do
     version=$("$java" -fullversion 2>&1 | sed -n 's/.* full version "\([0-9]*\).*/\1/p')
     if [ "${version:-0}" -ge "$needed" ]; then
         exec "$java" "$@"

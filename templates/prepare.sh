@@ -1,33 +1,49 @@
 #!/bin/sh
-# prepare.sh JAR_DIRECTORY CLASS_DIRECTORY [DIRECTORY]: copies the newest executable JAR into DIRECTORY, by default
-# .flotilla/build. Run by flotilla deploy.
+# prepare.sh [--unpack] JAR_DIRECTORY CLASS_DIRECTORY [DIRECTORY]: copies or unpacks the newest executable JAR into
+# DIRECTORY, by default .flotilla/build. If JAR_DIRECTORY is "-", there is no JAR. Run by flotilla deploy.
 # If the project needs a newer Java than the 17 of Debian 12, the release also gets a runtime from this machine's JDK.
 set -eu
-build=${3:-.flotilla/build}
-module=${1%target}
-resources=${module%build/libs}src/main/resources
-jar=
-for file in "$1"/*.jar "$1"/*.war; do
-    if grep -qs org/springframework/boot/loader "$file" && { [ -z "$jar" ] || [ "$file" -nt "$jar" ]; }; then
-        jar=$file
-    fi
-done
-if [ -z "$jar" ]; then
-    echo "There is no executable JAR in $1. Add Spring Boot's plugin to the build, or correct \"prepare\" in flotilla.yaml." >&2
-    exit 1
+unpack=false
+if [ "$1" = --unpack ]; then
+    unpack=true
+    shift
 fi
-git ls-files --others --ignored --exclude-standard "$resources" 2>/dev/null | grep -v "^$resources/static/" |
-    grep -E '\.(properties|ya?ml|env|key|pem|p12|pfx|jks)$|secret|credential' | while read -r file; do
-    if grep -qF "classes/${file#"$resources"/}" "$jar"; then
-        echo "$jar contains $file, which git ignores and which may hold secrets." >&2
-        echo "Move the file to config/, where Spring Boot finds local settings, and run your build's clean task." >&2
-        echo "Pass secrets to the service with flotilla secret set." >&2
+build=${3:-.flotilla/build}
+
+copy_jar() {
+    module=${1%target}
+    resources=${module%build/libs}src/main/resources
+    jar=
+    for file in "$1"/*.jar "$1"/*.war; do
+        if grep -qs org/springframework/boot/loader "$file" && { [ -z "$jar" ] || [ "$file" -nt "$jar" ]; }; then
+            jar=$file
+        fi
+    done
+    if [ -z "$jar" ]; then
+        echo "There is no executable JAR in $1. Add Spring Boot's plugin to the build, or correct \"prepare\" in flotilla.yaml." >&2
         exit 1
     fi
-done
+    git ls-files --others --ignored --exclude-standard "$resources" 2>/dev/null | grep -v "^$resources/static/" |
+        grep -E '\.(properties|ya?ml|env|key|pem|p12|pfx|jks)$|secret|credential' | while read -r file; do
+        if grep -qF "classes/${file#"$resources"/}" "$jar"; then
+            echo "$jar contains $file, which git ignores and which may hold secrets." >&2
+            echo "Move the file to config/, where Spring Boot finds local settings, and run your build's clean task." >&2
+            echo "Pass secrets to the service with flotilla secret set." >&2
+            exit 1
+        fi
+    done
+    cp "$jar" "$build/app.jar"
+    if $unpack; then
+        mkdir "$build/app"
+        (cd "$build/app" && "${JAVA_HOME:+$JAVA_HOME/bin/}jar" -xf ../app.jar)
+        rm "$build/app.jar"
+        tr -d '\r' <"$build/app/META-INF/MANIFEST.MF" | sed -n 's/^Main-Class: //p' >"$build/main-class"
+    fi
+}
+
 rm -rf "$build"
 mkdir -p "$build"
-cp "$jar" "$build/app.jar"
+[ "$1" = - ] || copy_jar "$1"
 cp .flotilla/java.sh "$build"
 
 # Byte 7 of a class file is the Java version plus 44.
@@ -39,13 +55,26 @@ echo $version >"$build/java-version"
 oldest=$(echo "${FLOTILLA_RUNTIMES:-}" | tr ' ' '\n' | sed -n 's/^java=none$/0/p; s/^java=\([0-9]\)/\1/p' | sort -n | head -n 1)
 [ $version -gt 17 ] || [ $version -gt "${oldest:-17}" ] || exit 0
 
+is_new_enough() {
+    found=$("${1}java" -fullversion 2>&1 | sed -n 's/.* full version "\([0-9]*\).*/\1/p')
+    [ "${found:-0}" -ge "$version" ]
+}
+
+# A toolchain of Gradle or Maven may have built the project with another JDK than the default one.
 bin=${JAVA_HOME:+$JAVA_HOME/bin/}
+if [ -z "$bin" ] && ! is_new_enough ""; then
+    for jdk in /usr/lib/jvm/* "${GRADLE_USER_HOME:-${HOME:-}/.gradle}"/jdks/*; do
+        if [ -x "$jdk/bin/jlink" ] && is_new_enough "$jdk/bin/"; then
+            bin=$jdk/bin/
+            break
+        fi
+    done
+fi
 case " ${FLOTILLA_ARCHITECTURES:-$(uname -m)} " in
 *" $(uname -m) "*)
     modules=$("${bin}java" --list-modules | sed 's/@.*//' |
         grep -E '^(java\.|jdk\.(charsets|crypto|httpserver|jfr|localedata|management|naming|net|security|unsupported|zipfs))' | paste -sd,)
-    local_version=$("${bin}java" -fullversion 2>&1 | sed -n 's/.* full version "\([0-9]*\).*/\1/p')
-    if [ "${local_version:-0}" -lt $version ]; then
+    if ! is_new_enough "$bin"; then
         echo "${bin}java is older than Java $version. To include a runtime, set JAVA_HOME to the JDK that builds the project." >&2
     elif "${bin}jlink" --add-modules "$modules" --no-header-files --no-man-pages --output "$build/vendor"; then
         echo "The project needs Java $version, so the release includes a Java runtime."

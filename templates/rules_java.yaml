@@ -25,7 +25,7 @@
               why: '{{file}} includes this module, so the build starts there and includes the modules that it depends on.'
         - file: '{{maven_dir}}mvnw'
           set: {maven: sh mvnw}
-      add: {build: '{{build_cd}}{{maven}} --batch-mode --quiet -DskipTests{{selection}} package'}
+      set: {java_build: '{{build_cd}}{{maven}} --batch-mode --quiet -DskipTests{{selection}} package'}
     - set: {tool: Gradle, jars: build/libs, classes: build/classes, wrapper: gradle}
       then:
         - file: '{{top}}{{build_dir}}gradlew'
@@ -35,7 +35,37 @@
           file: '{../,../../}gradlew'
           set: {wrapper: 'sh {{file}}'}
           load: {parents: '{{file|dir}}build.gradle{,.kts}'}
-      add: {build: '{{build_cd}}{{wrapper}} --quiet assemble'}
+      set: {java_build: '{{build_cd}}{{wrapper}} --quiet assemble'}
+
+# A module also has the dependencies of the modules that it depends on.
+- when: {language: java}
+  first:
+    - when: {tool: Maven, pom: '^project\.artifactId=([A-Za-z0-9_.-]+)$'}
+      set: {'project.libraries_of_{{1}}': '{{libraries}}'}
+    - set: {'project.libraries_of_{{folder}}': '{{libraries}}'}
+- when: {language: java}
+  set: {depths: '123'}
+  each: {depths: .}
+  set: {direct: '{{libraries}}'}
+  each: {direct: '(^artifactId=|project\(["''][A-Za-z0-9_.:-]*:)([A-Za-z0-9_.-]+)'}
+  set: {shared: '{{2}}'}
+  unless: {merged: '^{{shared}}$'}
+  when: {'project.libraries_of_{{shared}}': '\`((.|\n)+)'}
+  set: {libraries: "{{libraries}}\n{{1}}"}
+  add: {merged: '{{shared}}'}
+
+# The nodes have no build tool.
+- when: {language: java}
+  set: {build_tool: '^((sh|bash) )?(\./)?(mvnw?|gradlew?) '}
+  then:
+    - when: {command: '{{build_tool}}.*(spring-boot:run|bootRun|quarkus(:dev|Dev)|exec:java|\brun$)'}
+      unset: command
+      why: 'That command uses {{tool}} to start the application, so the built application runs instead.'
+    - first: [{when: {command: '{{build_tool}}'}}, {when: {release: '{{build_tool}}'}}, {set: {needs_no_tool: 'yes'}}]
+      unless: needs_no_tool
+      set: {problem: 'its Procfile runs {{tool}}, which the nodes do not have. Use a command such as "java -jar {{jars}}/app.jar migrate".'}
+    - file: {'src/main/**/*.{java,kt,groovy}': '(void|fun) main *\('}
+      set: {main_file: '{{file}}'}
 
 - when: {language: java}
   first:
@@ -51,7 +81,7 @@
       add: {include: [target/quarkus-app, build/quarkus-app]}
       why: The build depends on Quarkus.
     - when: is_inner
-      no_file: {'src/main/**/*.{java,kt,groovy}': '(void|fun) main *\('}
+      unless: main_file
       set: {is_library: 'yes'}
     - when: {member_of: '', parents: 'spring(framework)?.boot'}
       unless: {pom: 'spring-boot-maven-plugin|shade|assembly', gradle: 'spring(framework)?.boot|application'}
@@ -64,11 +94,25 @@
       unless: command
       set: {description: a Gradle project, template: plain.yaml, ignore: ', .gradle'}
       default: {command: 'java -Dserver.address=$HOST -Dserver.port=$PORT -cp "$(echo build/install/*/lib)/*" {{2}}'}
-      add: {build: '{{build_cd}}{{wrapper}} --quiet installDist', include: build/install}
+      add: {group.tasks: ' installDist', include: build/install}
       why: The plugin "application" names the main class.
     - when: {pom: '^project\.packaging=war$'}
       unless: command
       set: {problem: 'the build makes a WAR file, which needs an application server. Add a Dockerfile.'}
+    - when: {tool: Maven, main_file: '^src/main/java/([A-Za-z0-9_/]+)\.java$'}
+      set: {main_class: '{{1}}', plugins: '{{pom}}{{parents}}'}
+      unless: {command: '', plugins: 'shade|assembly|micronaut|vertx-maven'}
+      replace: [main_class, /, .]
+      then: [{when: {pom: '[mM]ain[._]?[cC]lass=([A-Za-z_][A-Za-z0-9_.]*)$'}, set: {main_class: '{{1}}'}}]
+      set:
+        description: a Maven project
+        template: plain.yaml
+        command: java -Dserver.address=$HOST -Dserver.port=$PORT -cp 'target/classes:target/dependency/*' {{main_class}}
+      add: {group.tasks: ' dependency:copy-dependencies -DincludeScope=runtime', include: [target/classes, target/dependency]}
+      why: 'The build makes no JAR that contains the dependencies, so {{main_class}} runs with a class path.'
+    - file: 'src/main/**/*.{java,kt,groovy}'
+      unless: {command: '', build_files: 'shade|shadow|assembly|micronaut|vertx-maven|[mM]ain[._-]?[cC]lass'}
+      set: {problem: 'the build makes no executable JAR. Name a main class in the build, or the command in a Procfile, as "web: COMMAND".'}
     - set: {description: 'a {{tool}} project', template: plain.yaml}
       then:
         - when: command
@@ -76,27 +120,51 @@
         - unless: command
           set: {command: 'java -Dserver.address=$HOST -Dserver.port=$PORT -jar {{jars}}/*.jar'}
           add: {include: '{{jars}}/*.jar', steps: Check that the build makes an executable JAR}
+          set: {ignore: ', ''original-*.jar'', ''*-sources.jar'', ''*-javadoc.jar'''}
+          first:
+            - when: {gradle: 'shadow'}
+              replace: [command, '\*', '*-all']
+              add: {group.tasks: ' shadowJar'}
+            - when: {pom: 'descriptorRef=jar-with-dependencies'}
+              unless: {pom: 'appendAssemblyId=false'}
+              replace: [command, '\*', '*-jar-with-dependencies']
         - when: {tool: Gradle}
           set: {ignore: ', .gradle, ''*-plain.jar'''}
 
+- when: {language: java}
+  set: {java_build: '{{java_build}}{{group.tasks}}', versions: '{{pom}}{{gradle}}{{parents}}'}
+  replace: [java_build, '\n', '']
+  add: {build: '{{java_build}}'}
+  when: {versions: '(properties\.(java\.version|maven\.compiler\.(release|target))=|JavaLanguageVersion\.of\(|JavaVersion\.VERSION_)(1[89]|[2-9][0-9])\b'}
+  add: {steps: 'Build with JDK {{4}} or later, for example by setting JAVA_HOME. The release gets a Java runtime from that JDK'}
+
 - when: spring
-  set: {description: a Spring Boot project, template: spring.yaml, support_dir: '', upload: .flotilla/build, arguments: ''}
+  set: {description: a Spring Boot project, template: spring.yaml, support_dir: '', upload: .flotilla/build, arguments: '', launch: -jar app.jar}
   add: {support: [prepare.sh, java.sh], private_paths: /actuator}
   then:
     - unless: {is_top: ''}
       set: {upload: '.flotilla/build/{{path|name}}', target: ' .flotilla/build/{{path|name}}'}
     - when: [is_top, is_parent]
       set: {upload: .flotilla/build/top, target: ' .flotilla/build/top'}
-    - first:
-        - unless: command
-        - when: {command: '^java (.* )?-jar [^ ]*(target|build/libs)/[^ ]*( .*)?$'}
-          set: {arguments: '{{3}}'}
-          add: {flags: '{{1}}'}
-        - set: {template: plain.yaml}
+    - file: {'src/main/**/*.{java,kt,groovy}': '[rR]esource(Utils|\([^)]*\))?\.getFile\('}
+      set: {unpack: ' --unpack', launch: -cp app $(cat main-class)}
+      why: '{{file}} opens a resource as a file, so the JAR is unpacked.'
+    # The release has only the JAR, unless a command of the Procfile needs other files.
+    - set: {jar_command: '^java (.* )?-jar [^ ]*(target|build/libs)/[^ ]*( .*)?$', own_commands: "{{command}}\n{{release}}"}
+      replace: [own_commands, '{{jar_command}}', '']
+      first:
+        - when: {own_commands: '[^[:space:]]'}
+          set: {template: plain.yaml, upload: '{{path}}'}
+          default: {command: 'java -Dserver.address=$HOST -Dserver.port=$PORT -jar {{jars}}/*.jar'}
           add: {include: '{{jars}}'}
-          unset: support
-    - when: {template: spring}
-      add: {bundle: 'sh .flotilla/prepare.sh {{dir}}{{jars}} {{dir}}{{classes}}{{target}}'}
+          then: [{when: {tool: Gradle}, set: {ignore: ', .gradle, ''*-plain.jar'''}, add: {include: [build/classes, build/resources]}}]
+        - add: {bundle: 'sh .flotilla/prepare.sh{{unpack}} {{dir}}{{jars}} {{dir}}{{classes}}{{target}}'}
+          then:
+            - when: {command: '{{jar_command}}'}
+              set: {arguments: '{{3}}'}
+              add: {flags: '{{1}}'}
+            - when: {release: '{{jar_command}}'}
+              set: {release: 'sh java.sh {{1}}{{launch}}{{3}}'}
 
     - when: {settings: '^spring\.application\.name=(\$\{[^:]*:)?([A-Za-z][A-Za-z0-9_.-]*)}?$'}
       set: {name: '{{2|name}}', registered_name: '{{2}}'}
@@ -105,16 +173,24 @@
       when: {libraries: '(starter.(amqp|batch|quartz|kafka)|spring.kafka|cloud.stream)'}
       set: {worker: 'yes'}
       why: 'It depends on {{1}} and on no web server, so it is a worker.'
-    - when: {settings: '^logging\.file\.(name|path)=(\./)?([A-Za-z0-9_-]+)/'}
-      add: {writable: '{{3}}'}
+    # Spring Boot does not start if it cannot open its log file.
+    - first:
+        - when: {settings: '^logging\.file\.(name|path)=(\./)?([A-Za-z0-9_-]+)/'}
+          add: {writable: '{{3}}'}
+        - when: {settings: '^logging\.file\.(name|path)=.'}
+          add: {flags: -Dlogging.file.name=$STATE_DIRECTORY/spring.log}
+    - file: {'src/main/resources/{logback,log4j2}*.xml': '[=>"](\./)?(logs?)/'}
+      add: {writable: '{{2}}'}
 
     - file: {'src/main/resources/{,config/}application*.{properties,yml,yaml}': '(context|base)-?[pP]ath|servlet\.path|^management.*server[.:]'}
       set: {management_port: 'yes'}
       why: '{{file}} can move Actuator away from /actuator, so Actuator gets a port of its own.'
+    - when: {settings: '^(server\.(servlet\.)?context-?[pP]ath|spring\.webflux\.base-?[pP]ath)=(/[A-Za-z0-9_./-]+)$'}
+      why: 'Its pages are below {{3}}, as {{1}} says.'
     # Spring Security may reject a probe, and old versions of Spring Boot have no readiness group.
     - when: {libraries: 'starter.actuator'}
       unless: {management_port: '', worker: '', libraries: 'security|oauth2'}
-      set: {health: /actuator/health/readiness, endpoints: health, versions: '{{pom}}{{gradle}}{{parents}}'}
+      set: {health: /actuator/health/readiness, endpoints: health}
       add: {env: 'MANAGEMENT_ENDPOINT_HEALTH_PROBES_ENABLED: ''true'''}
       then:
         - when: {versions: '(starter-parent\n.*version=|boot.*[vV]ersion[ =("'']*)(1\.|2\.[012]\.)'}
@@ -137,8 +213,13 @@
     - when: {libraries: 'cloud.config.server'}
       set: {is_private: 'A configuration server gives passwords to any client, so it gets no public route.', config_server: 'yes'}
       add: {flags: -Dspring.cloud.config.server.overrides.spring.cloud.config.overrideSystemProperties=false}
-      when: {folder: '.-(config-server)$'}
-      default: {name: '{{1}}'}
+      then:
+        - when: {folder: '.-(config-server)$'}
+          default: {name: '{{1}}'}
+        # Without this setting, the server is ready although it cannot read any configuration.
+        - when: {settings: '^spring\.cloud\.config\.server\.git\.uri=((https?://|ssh://|git@)[^{]*)$'}
+          add: {env: 'SPRING_CLOUD_CONFIG_SERVER_GIT_CLONEONSTART: ''true'''}
+          why: It clones its configuration from a Git server when it starts, so the nodes must reach that server.
     - when: {libraries: 'boot.admin.(starter.)?server'}
       set: {is_private: 'Spring Boot Admin shows the settings of other services, so it gets no public route.'}
     - when: {libraries: 'eureka.server'}
@@ -186,4 +267,19 @@
         - add: {required: '{{variable}}'}
     # With an embedded database, the application starts without a server.
     - when: {libraries: '\b(h2|hsqldb|derby)\b'}
+      unless: {settings: '^spring\.datasource\.url=.*jdbc:(postgresql|mysql|mariadb)'}
       set: {has_own_database: 'yes'}
+      why: It has an embedded database, whose data is lost with each instance.
+
+# A project that is uploaded as it is gets its Java runtime in the build's output directory.
+- when: {language: java, template: plain}
+  set: {runtime: '{{jars}}/flotilla', support_dir: ''}
+  add: {support: [prepare.sh, java.sh], bundle: 'sh .flotilla/prepare.sh - {{dir}}{{classes}} {{dir}}{{runtime}}', include: '{{runtime}}'}
+  set: {java_commands: command release}
+  each: {java_commands: '([a-z]+)'}
+  set: {key: '{{1}}'}
+  first:
+    - when: {'{{key}}': '^java (.*)'}
+      set: {'{{key}}': 'sh {{runtime}}/java.sh {{1}}'}
+    - when: {'{{key}}': '(.+)'}
+      set: {'{{key}}': 'PATH=$PWD/{{runtime}}/vendor/bin:$PATH && {{1}}'}

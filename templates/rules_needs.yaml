@@ -89,13 +89,18 @@
       set: {server: '{{project.config_server|upper}}', server_url: 'http://${{{server}}_HOST}:${{{server}}_PORT}'}
       add: {needs: '{{project.config_server}}', after: '{{project.config_server}}', provided: '{{server}}_URL'}
       why: 'It is a client of the configuration server {{project.config_server}}, and starts after it.'
+      # A client must not start without its configuration, even if the import is optional.
+      set: {fail_fast: 'SPRING_CLOUD_CONFIG_FAILFAST: ''true'''}
       first:
         - when: {settings: 'configserver:\$[{]{{server}}_URL[:}]'}
+          add: {env: '{{fail_fast}}'}
         - when: {settings: 'configserver:\$\{([A-Z][A-Z0-9_]*)[:}]'}
-          add: {env: '{{1}}: {{server_url}}', provided: '{{1}}'}
-        - when: {settings: 'configserver:.'}
+          add: {env: ['{{1}}: {{server_url}}', '{{fail_fast}}'], provided: '{{1}}'}
+        - when: {settings: 'optional:configserver:[^,]'}
           add: {env: ['SPRING_CONFIG_IMPORT: configserver:{{server_url}}', 'SPRING_CLOUD_CONFIG_URI: {{server_url}}']}
-        - add: {env: 'SPRING_CLOUD_CONFIG_URI: {{server_url}}'}
+        - when: {settings: 'configserver:https?://(localhost|127\.0\.0\.1)'}
+          default: {project.error: "{{name}} has a fixed address in spring.config.import, which no variable can override.\nChange it to: configserver:${{{server}}_URL:http://localhost:8888}"}
+        - add: {env: ['SPRING_CLOUD_CONFIG_URI: {{server_url}}', '{{fail_fast}}']}
 
     # A variable such as CART_SERVICE_ADDR that names another service gets the address of that service.
     - when: project.several
@@ -194,6 +199,13 @@
           set: {project.api_path: /api}
         - when: project.several
           add: {steps: '{{name}} runs in the browser: give each service that it calls a "route"'}
+
+# The discovery locator of Spring Cloud Gateway passes /NAME to every service in the registry.
+- when: [service, is_private]
+  add: {project.private_paths: '/{{name}}'}
+- when: {route: '', project.private_paths: '', libraries: 'starter.gateway|netflix.zuul'}
+  add: {private_paths: '{{project.private_paths}}'}
+  why: 'It can pass {{project.private_paths|list}} to services that must stay private, so no route leads to these paths.'
 
 - when: service
   unless: [route, worker, site, is_private]

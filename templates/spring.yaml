@@ -1,8 +1,9 @@
 run: >-
-  sh java.sh -Dserver.address=$HOST -Dserver.port=$PORT
+{{?listens}}  sh java.sh -Dserver.address=$HOST -Dserver.port=$PORT
+{{?worker}}  sh java.sh -Dserver.address=127.0.0.1 -Dserver.port=0
 {{?management_port}}  -Dmanagement.server.address=$HOST -Dmanagement.server.port=$PORT_MANAGEMENT
   {{*flags}}
-  -jar app.jar{{arguments}}
+  {{launch}}{{arguments}}
 {{?management_port}}# Actuator gets a port of its own, to which no route leads.
 {{?management_port}}ports: [management]
 # Only the JAR is uploaded. Instances run in a read-only copy.

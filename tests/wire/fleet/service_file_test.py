@@ -16,7 +16,7 @@ from rig import check, run_cases  # noqa: E402
 
 PROGRAM = pathlib.Path(sys.argv[1]).resolve()
 SERVICE = "name: a\nrun: b\n"
-JAVA = "java -Dserver.address=$HOST -Dserver.port=$PORT -jar "
+JAVA = "/flotilla/java.sh -Dserver.address=$HOST -Dserver.port=$PORT -jar "
 NODE = ". .flotilla/env.sh && "
 START = '{"scripts": {"start": "node x.js"}}'
 DJANGO = {"manage.py": "    os.environ.setdefault('DJANGO_SETTINGS_MODULE', 'site_1.settings')\n",
@@ -94,8 +94,8 @@ def init_detects_each_kind_of_project() -> None:
         ({"package.json": '{"scripts": {"build": "next build"}}'}, NODE + "HOSTNAME=$HOST node server.js", "Next.js"),
         ({"app.py": "web = Flask(__name__)"}, "python3 -m gunicorn app:web --bind $HOST:$PORT --preload", "Python"),
         ({"server.py": ""}, "python3 server.py", "Python"),
-        ({"pom.xml": ""}, JAVA + "target/*.jar", "Maven"),
-        ({"build.gradle.kts": ""}, JAVA + "build/libs/*.jar", "Gradle"),
+        ({"pom.xml": ""}, f"sh target{JAVA}target/*.jar", "Maven"),
+        ({"build.gradle.kts": ""}, f"sh build/libs{JAVA}build/libs/*.jar", "Gradle"),
         ({"go.mod": "module x", "package.json": START}, ".flotilla/build/server-$(uname -m)", "Go"),
         ({"Cargo.toml": '[package]\nname = "till" # x\n[lib]\nname = "other"'}, "target/release/till", "Rust"),
         ({"Cargo.toml": "[package]\nname='till'\n[[bin]]\nname='tilld'"}, "target/release/tilld", "Rust"),

@@ -1,0 +1,162 @@
+#!/usr/bin/env python3
+"""What flotilla init writes for Java projects, and its support files. init_java_test.py PROGRAM [CASE...]."""
+
+import json
+import os
+import pathlib
+import socket
+import subprocess
+import sys
+import tempfile
+import zipfile
+from typing import Any
+
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / "lib"))
+from rig import check, run_cases  # noqa: E402
+
+PROGRAM = pathlib.Path(sys.argv[1]).resolve()
+MAIN = {"src/main/java/shop/Main.java": "public static void main(String[] arguments) {}"}
+APPLICATION = "src/main/java/App.java"
+SETTINGS = "src/main/resources/application.properties"
+
+
+def pom(*dependencies: str, name: str = "shop", more: str = "") -> str:
+    listed = "".join(f"<dependency><artifactId>{each}</artifactId></dependency>" for each in dependencies)
+    return f"<project><artifactId>{name}</artifactId><dependencies>{listed}</dependencies>{more}</project>"
+
+
+SPRING = {"pom.xml": pom("spring-boot-starter-web"), APPLICATION: "@SpringBootApplication"}
+
+
+def maven_build(services: dict[str, list[str]], libraries: dict[str, list[str]]) -> dict[str, str]:
+    modules = services | libraries
+    return {"pom.xml": pom(more=f"<modules>{''.join(f'<module>{name}</module>' for name in modules)}</modules>"),
+            **{f"{name}/pom.xml": pom(*dependencies, name=name) for name, dependencies in modules.items()},
+            **{f"{name}/{APPLICATION}": "@SpringBootApplication" for name in services}}
+
+
+def write(directory: pathlib.Path, files: dict[str, str]) -> None:
+    for name, text in files.items():
+        (directory / name).parent.mkdir(parents=True, exist_ok=True)
+        (directory / name).write_text(text)
+
+
+def init(files: dict[str, str], code: int = 0) -> tuple[pathlib.Path, str]:
+    """Returns the project's directory, and the output of flotilla init."""
+    directory = pathlib.Path(tempfile.mkdtemp(dir=HOME)) / "shop"
+    write(directory, files)
+    done = subprocess.run([PROGRAM, "init"], cwd=directory, capture_output=True, text=True, timeout=60)
+    check(done.returncode == code, f"{list(files)}: {done.stdout}{done.stderr}")
+    return directory, done.stdout + done.stderr
+
+
+def effective(directory: pathlib.Path) -> Any:
+    """Returns the service file with its defaults. The port refuses connections, so the check is local."""
+    with socket.socket() as unused:
+        unused.bind(("127.0.0.1", 0))
+        done = shell(directory, f"'{PROGRAM}' deploy --check --json", FLOTILLA_ADDR=f"127.0.0.1:{unused.getsockname()[1]}")
+    check(done.returncode == 0, done)
+    return json.loads(done.stdout)
+
+
+def service_file(files: dict[str, str]) -> Any:
+    return effective(init(files)[0])
+
+
+def shell(directory: pathlib.Path, command: str, **env: str) -> subprocess.CompletedProcess[str]:
+    return subprocess.run(["/bin/sh", "-c", command], cwd=directory, capture_output=True, text=True, timeout=60, env={**os.environ, **env})
+
+
+def fake_jdk(version: int) -> pathlib.Path:
+    """Its java prints its version and its arguments, and its jlink copies that program."""
+    jdk = pathlib.Path(tempfile.mkdtemp(dir=HOME))
+    write(jdk, {"bin/java": f'#!/bin/sh\necho "openjdk full version \\"{version}.0.1\\" $*"\n',
+                "bin/jlink": f'#!/bin/sh\nfor output; do :; done\nmkdir -p "$output/bin" && cp {jdk}/bin/java "$output/bin"\n',
+                "bin/jar": f'#!/bin/sh\nexec {sys.executable} -m zipfile -e "$2" .\n'})
+    for program in (jdk / "bin").iterdir():
+        program.chmod(0o755)
+    return jdk
+
+
+def a_service_has_the_dependencies_of_its_shared_modules() -> None:
+    service = service_file(maven_build({"orders": ["common"]}, {"common": ["base"], "base": ["spring-cloud-starter-netflix-eureka-client"]}))
+    check(service.get("needs") == ["registry:eureka"], service)
+    service = service_file({"settings.gradle": "include 'orders', 'libs:common'", f"orders/{APPLICATION}": "@SpringBootApplication",
+                            "orders/build.gradle": "implementation project(':libs:common')",
+                            "libs/common/build.gradle": "api 'org.springframework.boot:spring-boot-starter-actuator'"})
+    check(service["health"]["ready"].get("get") == "/actuator/health/readiness", service)
+
+
+def a_configuration_server_is_private_and_required() -> None:
+    files = maven_build({"settings": ["spring-cloud-config-server"], "edge": ["spring-cloud-starter-gateway", "spring-cloud-starter-config"]}, {})
+    files[f"settings/{SETTINGS}"] = "spring.cloud.config.server.git.uri=https://git.example/settings"
+    server, edge = service_file({**files, f"edge/{SETTINGS}": "spring.config.import=optional:configserver:"})["services"].values()
+    check(not server.get("route") and edge["private_paths"] == ["/actuator", "/settings"], edge)
+    check(server["env"].get("SPRING_CLOUD_CONFIG_SERVER_GIT_CLONEONSTART") == edge["env"].get("SPRING_CLOUD_CONFIG_FAILFAST") == "true", edge)
+    output = init({**files, f"edge/{SETTINGS}": "spring.config.import=configserver:http://localhost:8888"}, code=1)[1]
+    check("configserver:${SETTINGS_URL:" in output, output)
+
+
+def the_commands_of_a_procfile_find_their_files() -> None:
+    web, mail = service_file({**SPRING, "Procfile": "web: ./mvnw spring-boot:run\nrelease: java -jar target/a.jar migrate\n"
+                                                    "mail: java -jar target/a.jar mail"})["services"].values()
+    check(web["run"].endswith("-jar app.jar") and web["release"] == "sh java.sh -jar app.jar migrate", web)
+    check(mail["run"].endswith("-jar app.jar mail") and "$PORT" not in mail["run"], mail)
+    service = service_file({**SPRING, "Procfile": "web: java -jar target/a.jar\nrelease: java -cp target/classes Migrate"})
+    check(service["dir"] == "." and "target" in service["include"] and service["release"].endswith("java.sh -cp target/classes Migrate"), service)
+    output = init({**SPRING, "Procfile": "release: ./mvnw flyway:migrate"}, code=1)[1]
+    check("runs Maven" in output, output)
+
+
+def a_project_without_spring_boot_gets_a_command_that_can_work() -> None:
+    service = service_file({"pom.xml": pom(), **MAIN})
+    check(service["run"].endswith("-cp 'target/classes:target/dependency/*' shop.Main") and "copy-dependencies" in service["prepare"][0], service)
+    service = service_file({"pom.xml": pom(more="<build>maven-shade-plugin</build>"), **MAIN})
+    check(service["run"].endswith("target/*.jar") and "original-*.jar" in service["ignore"], service)
+    service = service_file({"build.gradle": "id 'com.gradleup.shadow'", **MAIN})
+    check(service["run"].endswith("build/libs/*-all.jar") and service["prepare"][0].endswith("shadowJar"), service)
+    output = init({"build.gradle": "id 'java'", **MAIN}, code=1)[1]
+    check("no executable JAR" in output, output)
+
+
+def a_newer_java_is_supplied_or_reported() -> None:
+    directory, output = init({"pom.xml": pom(more="<properties><java.version>77</java.version></properties>"), **MAIN,
+                              "target/classes/Main.class": "0123456" + chr(77 + 44)})
+    check("JDK 77" in output, output)
+    service = effective(directory)
+    old = {"PATH": f"{fake_jdk(17)}/bin:{os.environ['PATH']}", "JAVA_HOME": "", "FLOTILLA_RUNTIMES": "java=17", "GRADLE_USER_HOME": str(directory / "gradle")}
+    done = shell(directory, service["prepare"][-1], **old)
+    check(done.returncode == 1 and "needs Java 77, which a node lacks" in done.stderr, done)
+    (directory / "gradle/jdks").mkdir(parents=True)
+    (directory / "gradle/jdks/77").symlink_to(fake_jdk(77))
+    done = shell(directory, f"{service['prepare'][-1]} && {service['run']}", **old)
+    check('"77.0.1"' in done.stdout and "shop.Main" in done.stdout and "target/flotilla" in service["include"], done)
+
+
+def a_resource_that_is_opened_as_a_file_is_unpacked() -> None:
+    directory = init({**SPRING, "src/main/java/Prices.java": 'new ClassPathResource("prices.json").getFile();'})[0]
+    service = effective(directory)
+    (directory / "target").mkdir()
+    with zipfile.ZipFile(directory / "target/shop.jar", "w") as jar:
+        jar.writestr("META-INF/MANIFEST.MF", "Main-Class: a.Launcher\r\nStart-Class: App\r\n")
+        jar.writestr("org/springframework/boot/loader/prices.json", "")
+    jdk = fake_jdk(17)
+    done = shell(directory, f"{service['prepare'][-1]} && cd {service['dir']} && ls app && {service['run']}",
+                 JAVA_HOME=str(jdk), PATH=f"{jdk}/bin:{os.environ['PATH']}")
+    check("META-INF" in done.stdout and done.stdout.endswith("-cp app a.Launcher\n"), done)
+
+
+def log_files_can_be_written() -> None:
+    service = service_file({**SPRING, SETTINGS: "logging.file.name=shop.log",
+                            "src/main/resources/logback.xml": "<configuration><file>logs/a.log</file></configuration>"})
+    check("-Dlogging.file.name=$STATE_DIRECTORY/" in service["run"] and service.get("writable") == ["logs"], service)
+
+
+CASES = [a_service_has_the_dependencies_of_its_shared_modules, a_configuration_server_is_private_and_required,
+         the_commands_of_a_procfile_find_their_files, a_project_without_spring_boot_gets_a_command_that_can_work,
+         a_newer_java_is_supplied_or_reported, a_resource_that_is_opened_as_a_file_is_unpacked, log_files_can_be_written]
+
+if __name__ == "__main__":
+    with tempfile.TemporaryDirectory() as HOME:
+        status = run_cases([case for case in CASES if not sys.argv[2:] or case.__name__ in sys.argv[2:]])
+    sys.exit(status)
