@@ -200,12 +200,21 @@
         - when: project.several
           add: {steps: '{{name}} runs in the browser: give each service that it calls a "route"'}
 
-# The discovery locator of Spring Cloud Gateway passes /NAME to every service in the registry.
-- when: [service, is_private]
-  add: {project.private_paths: '/{{name}}'}
-- when: {route: '', project.private_paths: '', libraries: 'starter.gateway|netflix.zuul'}
+# Spring Cloud Gateway passes the paths of its routes to other services, and its discovery locator passes /NAME.
+- when: service
+  unless: route
+  first:
+    - when: is_private
+      add: {project.private_paths: '/{{name}}'}
+    - when: spring
+      add: {project.private_paths: '/{{name}}/actuator'}
+- when: {route: '', libraries: 'starter.gateway|netflix.zuul'}
+  load: {central_settings: '{{top}}*/src/main/resources/{,*/}{{name}}.{properties,yml,yaml}'}
+  set: {gateway_settings: '{{settings}}{{central_settings}}'}
   add: {private_paths: '{{project.private_paths}}'}
-  why: 'It can pass {{project.private_paths|list}} to services that must stay private, so no route leads to these paths.'
+  why: It passes requests on, so its private paths include the private services and the Actuator of the other services.
+  each: {gateway_settings: '[pP]ath= *((/[A-Za-z0-9_-]+)+)/\*\*'}
+  add: {private_paths: '{{1}}/actuator'}
 
 - when: service
   unless: [route, worker, site, is_private]

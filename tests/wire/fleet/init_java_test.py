@@ -90,8 +90,9 @@ def a_service_has_the_dependencies_of_its_shared_modules() -> None:
 def a_configuration_server_is_private_and_required() -> None:
     files = maven_build({"settings": ["spring-cloud-config-server"], "edge": ["spring-cloud-starter-gateway", "spring-cloud-starter-config"]}, {})
     files[f"settings/{SETTINGS}"] = "spring.cloud.config.server.git.uri=https://git.example/settings"
+    files["settings/src/main/resources/config/edge.yml"] = "routes:\n- predicates:\n  - Path=/api/orders/**\n"
     server, edge = service_file({**files, f"edge/{SETTINGS}": "spring.config.import=optional:configserver:"})["services"].values()
-    check(not server.get("route") and edge["private_paths"] == ["/actuator", "/settings"], edge)
+    check(not server.get("route") and edge["private_paths"] == ["/actuator", "/settings", "/api/orders/actuator"], edge)
     check(server["env"].get("SPRING_CLOUD_CONFIG_SERVER_GIT_CLONEONSTART") == edge["env"].get("SPRING_CLOUD_CONFIG_FAILFAST") == "true", edge)
     output = init({**files, f"edge/{SETTINGS}": "spring.config.import=configserver:http://localhost:8888"}, code=1)[1]
     check("configserver:${SETTINGS_URL:" in output, output)
