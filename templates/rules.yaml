@@ -5,5 +5,6 @@
 - rules_python.yaml
 - rules_node.yaml
 - rules_services.yaml
+- rules_data.yaml
 - rules_needs.yaml
 - rules_output.yaml

@@ -1,8 +1,8 @@
 # Finds the modules of a repository, the language of each module, and the processes of its Procfile.
 
 - set:
-    project.manifests: '{pom.xml,build.gradle,build.gradle.kts,package.json,go.mod,requirements.txt,pyproject.toml,Pipfile,Cargo.toml,Gemfile,composer.json,Dockerfile,Containerfile}'
-    project.not_modules: '(^|/)(node_modules|vendor|third_party|v?env|target|build|dist|docs?|examples?|samples?|tests?|testdata|e2e|cypress|benchmarks?|scripts?|tools?|hack|docker|deploy(ments?)?|infra|static|public|buildSrc|build-logic)/'
+    project.manifests: '{pom.xml,build.gradle,build.gradle.kts,package.json,go.mod,requirements.txt,pyproject.toml,Pipfile,Cargo.toml,Gemfile,composer.json,*.csproj,Dockerfile,Containerfile}'
+    project.not_modules: '(^|/)(node_modules|vendor|third_party|v?env|target|build|dist|docs?|examples?|samples?|tests?|testdata|e2e|cypress|benchmarks?|scripts?|tools?|hack|docker|deploy(ments?)?|infra|static|public|buildSrc|build-logic|load-?(gen|generator|tests?)|seeds?(-data)?)/'
     project.id: '{{project.folder|name}}'
     is_top: 'yes'
 
@@ -17,6 +17,7 @@
     pnpm_workspace: pnpm-workspace.yaml
     pyproject: pyproject.toml
     procfile: Procfile
+    go_work: go.work
   default: {build_dir: '{{dir}}'}
   group: 'module {{dir}}'
   then:
@@ -57,6 +58,11 @@
       each_file: '{{1}}/pyproject.toml'
       set: {is_parent: 'yes', project.has_python_folder: 'yes'}
       module: {dir: '{{dir}}{{file|dir}}', member_of: the uv workspace}
+
+    - each: {go_work: '^(use|[[:blank:]])[[:blank:]]*(\./)?([A-Za-z0-9_][A-Za-z0-9_./-]*[A-Za-z0-9_])/?( *//.*)?$'}
+      set: {member: '{{3}}/', is_parent: 'yes'}
+      unless: {member: '{{project.not_modules}}'}
+      module: {dir: '{{dir}}{{member}}', member_of: the Go workspace}
 
     # Any other folder with a build file is a module too, unless it belongs to one.
     - when: is_top
@@ -103,6 +109,7 @@
     - file: '{Gemfile,composer.json,mix.exs,*.csproj}'
       unless: {package: '^scripts\.start=.*\bnode\b', procfile: '^[A-Za-z]'}
       set: {language: other, problem: 'flotilla init has no rules for {{file}}. Add a Dockerfile.'}
+      load: {source: '**/*.{cs,rb,php,ex}'}
     - when: {package: '^(scripts\.(start|build)|main|dependencies\..*)='}
       set: {language: node}
     - file: '{requirements.txt,pyproject.toml,Pipfile,main.py,app.py,server.py}'

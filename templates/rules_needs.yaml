@@ -1,23 +1,23 @@
 # Works out what each service needs, its protocol and probe, and which service is the entry point.
 
 - when: service
-  unless: [worker, site]
+  unless: [worker, site, main_package]
   then:
-    - when: {source: 'grpc\.(NewServer|server|aio\.server)\(|new grpc\.Server\('}
-      unless: {source: 'ListenAndServe|\b(createServer|express|[fF]astify|Koa)\(|\b(Flask|FastAPI)\(|\b(gin|echo|fiber)\.(New|Default)\(', django: ''}
+    - when: {source: 'grpc\.(server|aio\.server)\(|new grpc\.Server\(|\.AddGrpc\('}
+      unless: {source: '\b(createServer|express|[fF]astify|Koa)\(|\b(Flask|FastAPI)\(|\.Map(Controllers|RazorPages)\(', django: ''}
       set: {protocol: h2}
       why: It starts a gRPC server and no other server, so its protocol is h2.
-      then: [{when: {source: 'RegisterHealthServer|add_HealthServicer_to_server|Health\.service'}, set: {grpc_health: 'yes'}}]
+      then: [{when: {source: 'add_HealthServicer_to_server|Health\.service'}, set: {grpc_health: 'yes'}}]
     - when: {libraries: 'grpc.(netty|services|server)', language: java}
       unless: {libraries: 'starter.web'}
       set: {protocol: h2}
       why: It depends on a gRPC server and on no web server, so its protocol is h2.
     # Only routes of the application itself count, because a router's prefix is unknown.
-    - set: {route_call: '\b(app\.(get|route)|(http|mux)\.Handle(Func)?)\(["''](GET )?'}
+    - set: {route_call: '\bapp\.(get|route)\(["'']'}
       unless: [protocol, spring]
       then:
         - when: {source: '{{route_call}}(/(readyz|healthz|health))["'']'}
-          default: {health: '{{6}}'}
+          default: {health: '{{2}}'}
           why: 'It has a route for {{health}}, which is its readiness probe.'
         - when: {source: '{{route_call}}/metrics["'']', libraries: 'prom'}
           set: {metrics: /metrics}
@@ -43,7 +43,7 @@
       add: {steps: '{{name}} has a NATS client: add its streams and subjects to "needs", as queue:STREAM or subject:SUBJECT'}
     - unless: has_own_database
       first:
-        - when: {libraries: 'postgresql|psycopg|asyncpg|\.(pg|postgres)=|lib/pq|jackc/pgx'}
+        - when: {libraries: 'postgresql|driver/postgres|go-pg/|psycopg|asyncpg|\.(pg|postgres)=|lib/pq|jackc/pgx'}
           set: {database: postgres}
         - when: {libraries: 'mariadb'}
           set: {database: mariadb}
@@ -79,9 +79,11 @@
               add: {env: '{{variable}}: {{database}}'}
             - add: {env: '{{variable}}: app'}
     - when: {libraries: '\b(io)?redis\b'}
+      unless: has_own_redis
       add: {project.users_of_redis: '{{name}}'}
       why: It has a Redis client.
     - when: {libraries: '\b(mongo(db|ose)|pymongo|mongo-driver|amqp|amqplib|pika|kafka(js)?)\b'}
+      unless: has_own_mongo
       add: {steps: '{{name}} depends on {{1}}: add that server to flotilla.yaml as a service with "image", or name an existing server in "env"'}
 
     - when: {project.config_server: '', libraries: 'starter.config|config.client'}
@@ -103,8 +105,8 @@
         - add: {env: ['SPRING_CLOUD_CONFIG_URI: {{server_url}}', '{{fail_fast}}']}
 
     # A variable such as CART_SERVICE_ADDR that names another service gets the address of that service.
-    - when: project.several
-      set: {texts: '{{source}}{{settings}}'}
+    - set: {texts: '{{source}}{{settings}}', others: '{{project.several}}{{project.missing}}'}
+      when: {others: .}
       then:
         - each: {texts: '["''.{]([A-Z][A-Z0-9_]*_(ADDR|ADDRESS|URL))\b'}
           add: {addresses: '{{1}}'}
@@ -112,17 +114,28 @@
           set: {variable: '{{1}}_{{2}}', wanted: '{{1|name}}', scheme: ''}
           unless: {provided: '^{{variable}}$'}
           replace: [wanted, '-', '-?']
-          when: {project.names: '^({{wanted}}(-?service)?)$'}
-          then:
-            - set: {other: '{{1}}'}
+          first:
+            - when: {project.missing: '^({{wanted}}(-?service)?)$'}
+              add: {steps: '{{name}} reads {{variable}}, but {{1}} is not deployed: add that service, and set the variable under "env"'}
+            - when: {project.names: '^({{wanted}}(-?service)?)$'}
+              set: {other: '{{1}}'}
               unless: {other: '^{{name}}$'}
-              add: {needs: '{{other}}', provided: '{{variable}}'}
+              add: {needs: '{{other}}', callees: '{{other}}', provided: '{{variable}}'}
               why: 'It reads {{variable}}, which gets the address of {{other}}.'
               first:
                 - when: {variable: '^{{other|upper}}_URL$'}
                 - when: {variable: '_URL$'}
                   add: {env: '{{variable}}: http://${{{other|upper}}_HOST}:${{{other|upper}}_PORT}'}
                 - add: {env: '{{variable}}: ${{{other|upper}}_HOST}:${{{other|upper}}_PORT}'}
+
+    # The Kubernetes manifest of a service shows which switches it needs in production.
+    - load: {manifest: '{{top}}{kubernetes,kubernetes-manifests,k8s}/{{name}}{,-deployment}.{yaml,yml}'}
+      each: {manifest: '\.containers\.env\.name=([A-Z][A-Z0-9_]*)\n.*\.env\.value=([01]|true|false)$'}
+      set: {variable: '{{1}}', value: '{{2}}'}
+      when: {source: '\b{{variable}}\b'}
+      unless: {env: '^{{variable}}:'}
+      add: {env: '{{variable}}: ''{{value}}''', provided: '{{variable}}'}
+      why: 'Its Kubernetes manifest sets {{variable}}.'
 
     # Keys that only the application itself uses are generated. The user stores the other required values.
     - load: {example: '.env{,.example,.sample,.template,.dist}'}
@@ -150,6 +163,9 @@
   unless: {worker: '', is_private: ''}
   add: {project.servers: '{{name}}'}
   then:
+    - when: {source: '["''`](GET |POST )?/?api[/"''`]'}
+      unless: site
+      set: {project.has_api_routes: 'yes'}
     - unless: entry_rank
       first:
         - when: {name: '(^|-)(gateway|proxy|nginx)$'}
@@ -186,19 +202,44 @@
     - when: worker
       set: {project.error: '--entry: {{name}} is a worker, which has no port for a route.'}
     - first: [{when: project.host, set: {route: '{{project.host}}'}}, {set: {route: /*}}]
+    # Its page is verified, which needs the services that it calls.
+    - add: {after: '{{callees}}'}
     - when: project.entry_reason
       set: {entry_reason: '{{project.entry_reason}}'}
     - when: project.several
       why: 'It is the entry point and gets the route, because {{entry_reason}}.'
     # A static site cannot pass on requests as its development server does, so that path gets a route to the API.
-    - when: site
+    - when: [site, project.several]
+      load: {scripts: '**/*.{js,jsx,ts,tsx,vue,svelte}', dotenv: '.env{.production,,.example,.sample,.development}'}
       first:
         - when: {config: 'proxy *: *\{[[:space:]]*["'']\^?(/[A-Za-z0-9_/-]*[A-Za-z0-9])'}
           set: {project.api_path: '{{1}}'}
         - when: {package: '^proxy=http'}
           set: {project.api_path: /api}
-        - when: project.several
-          add: {steps: '{{name}} runs in the browser: give each service that it calls a "route"'}
+        - file: {'{,nginx/}{nginx,default}.conf': 'location +(/[A-Za-z0-9_/-]*[A-Za-z0-9])/? *\{[^}]*(\n[^}]*)*proxy_pass'}
+          set: {project.api_path: '{{1}}'}
+        - when: {project.has_api_routes: '', scripts: '[}"''`0-9]/api[/"''`]'}
+          set: {project.api_path: /api}
+        - when: {project.has_api_routes: '', dotenv: '/api\b'}
+          set: {project.api_path: /api}
+        - add: {steps: '{{name}} runs in the browser: give each service that it calls a "route"'}
+      then:
+        - when: {config: '\b(rewrite|pathRewrite) *:'}
+          add: {steps: 'The development server of {{name}} rewrites {{project.api_path}}, but the gateway passes the whole path: serve the API below that path'}
+        # The address of the API is compiled into the site. Its value for development shows which path it includes.
+        - set: {texts: '{{dotenv}}{{scripts}}', api_variable: '(VITE|REACT_APP|VUE_APP|NEXT_PUBLIC|PUBLIC)_[A-Z_]*(API|BACKEND|SERVER|BASE_URL)[A-Z_]*'}
+          first:
+            - when: {project.api_path: '', texts: '\b({{api_variable}})[ =|?]+["''`]?http://(localhost|127\.0\.0\.1):[0-9]+([A-Za-z0-9_/-]*)'}
+              set: {variable: '{{1}}', value: '{{5}}'}
+              first: [{when: project.host, set: {value: 'https://{{project.host}}{{value}}'}}]
+              unless: {value: '^$'}
+              replace: [build, '^(.* run build)$', 'export {{variable}}={{value}} && {{1}}']
+              why: 'It is built with {{variable}}={{value}}, the address of its API.'
+            - when: {scripts: '\b({{api_variable}})'}
+              add: {steps: '{{name}} reads {{1}} during its build: set that variable to the address of the API under "prepare"'}
+            - when: {scripts: '^[^/]*[(=:] *["''`](http://localhost:[0-9]+)'}
+              unless: {config: '{{1}}'}
+              add: {steps: '{{name}} names {{1}} in its code, which a visitor''s browser cannot reach: use a path without a host'}
 
 # Spring Cloud Gateway passes the paths of its routes to other services, and its discovery locator passes /NAME.
 - when: service
@@ -217,14 +258,22 @@
   add: {private_paths: '{{1}}/actuator'}
 
 - when: service
-  unless: [route, worker, site, is_private]
+  unless: [route, worker, site, is_private, protocol]
   add: {project.back_ends: '{{name}}'}
+
+- when: {project.back_ends: '^{{name}}$'}
+  unless: project.has_api
+  first:
+    - when: {project.back_ends: '\n'}
+      unless: {name: '^(api|back-?end|server)$'}
+    - set: {is_api: 'yes', project.has_api: 'yes'}
 
 - when: service
   unless: [route, worker]
   first:
     - when: is_private
       why: '{{is_private}}'
-    - when: {project.api_path: '', project.back_ends: '\`{{name}}\'''}
+    - when: [project.api_path, is_api]
       set: {route: '{{project.host}}{{project.api_path}}/*'}
-      why: 'The development server of {{project.entry}} passes {{project.api_path}} to it, so that path gets a route.'
+      why: 'The pages of {{project.entry}} call {{project.api_path}}, so that path gets a route.'
+    - why: It has no route, so only the other services can call it.

@@ -12,14 +12,72 @@
   set: {is_library: 'yes'}
   unset: template
 
+# A front end is a part of the server that embeds it, receives its output, or names its output in the source.
+- when: {language: node, build_command: ''}
+  unless: [process, is_workspace]
+  first: [{when: site, set: {output: '{{dir}}{{site}}'}}, {when: is_library, set: {output: '{{dir}}'}}]
+  then:
+    - when: output
+      set: {depths: '123'}
+      then:
+        - each: {depths: .}
+          replace: [output, '(^|/)(\./|[^/.][^/]*/\.\./)', '{{1}}']
+        - each: {build: '(.+)'}
+          add: {project.front_end_builds: '{{path}} {{1}}'}
+        - add: {project.front_ends: '{{path}} {{output}}'}
+
+- when: template
+  unless: [site, problem, is_front_end]
+  each: {project.front_ends: '^([^ ]+) (.*[^/])(/?)$'}
+  set: {front_end: '{{1}}', output: '{{2}}', output_slash: '{{3}}', copy_to: ''}
+  then:
+    - unset: is_served
+    - first:
+        - when: {embeds: '^({{front_end}}|{{output}})(/|$)'}
+          set: {is_served: embeds it}
+        - when: {output_slash: .}
+        - when: {output: '^{{dir}}([^.].*)'}
+          set: {inner_output: '{{1}}', words: '{{1}}'}
+          replace: [words, /, '["'', /]+']
+          first:
+            - unless: {output: '^{{front_end}}/|^[^/]*$', front_end: '^\.$'}
+              set: {is_served: serves it}
+            - when: {source: '{{words}}\b'}
+              unless: {language: java}
+              set: {is_served: serves it}
+          then: [{when: is_served, add: {include: '{{below}}{{inner_output}}'}}]
+    # A Makefile often copies the output to the directory that Go embeds.
+    - unless: {is_served: '', output_slash: .}
+      each: {embeds: '^{{dir}}((.*/)?(dist|build|public|static|web|www|ui|frontend|assets))$'}
+      set: {embedded: '{{1}}'}
+      no_file: '{{embedded}}/*'
+      then: [{set: {is_served: 'embeds it from {{embedded}}', copy_to: '{{dir}}{{embedded}}'}}]
+    - when: is_served
+      add: {project.served_front_ends: '{{front_end}}'}
+      set: {builds_front_end: 'yes'}
+      why: 'The front end in {{front_end}} is built first, because this service {{is_served}}.'
+      then:
+        - each: {project.front_end_builds: '^{{front_end}} (.+)'}
+          add: {build: '{{1}}'}
+        - when: {copy_to: .}
+          add: {build: 'mkdir -p {{copy_to}} && cp -R {{output}}/. {{copy_to}}'}
+        - when: {language: 'go|python'}
+          unless: {ignore: node_modules}
+          set: {ignore: '{{ignore}}, node_modules'}
+
+- when: {project.served_front_ends: '^{{path}}$'}
+  set: {is_library: 'yes', is_served_front_end: 'yes'}
+  unset: template
+
 # A Dockerfile at the top builds the whole repository, unless a build or a workspace has several services.
 - file: '{Containerfile,Dockerfile}'
   set: {dockerfile: '{{file}}'}
   first:
     - when: {is_parent: '', project.found: '\n'}
     - when: {problem: Eureka}
+    - when: is_served_front_end
     - when: project.no_dockerfile
-      then: [{unless: [template, is_top], default: {problem: 'it has only a Dockerfile.'}}]
+      then: [{unless: [template, is_top, is_library], set: {problem: 'it can be built only with its {{dockerfile}}, which --no-dockerfile turns off.'}}]
     - when: {is_top: '', project.found: ''}
       unless: project.has_builder
       add: {project.notes: 'The {{dockerfile}} is not used, because this machine has no buildah, podman or docker.'}
@@ -36,6 +94,8 @@
   set: {context: '{{path}}', context_dir: '{{dir}}', copies: '^[[:blank:]]*(COPY|ADD|copy|add)( +--(chown|chmod|link)[^ ]*)* +(\./)?'}
   unset: [steps, is_front_end]
   then:
+    - unless: builds_front_end
+      unset: reasons
     - when: support
       add: {steps: 'Check that the image has production settings, or else remove flotilla.yaml and run flotilla init --no-dockerfile'}
     - when: {dir: ., instructions: '{{copies}}{{dir}}'}
@@ -44,7 +104,21 @@
     - first:
         - when: {build: '', instructions: '{{copies}}({{dir}})?(target|build|dist|out|\.next|\.output|\$\{?JAR[A-Z_]*)\b'}
           why: 'The {{dockerfile}} copies the output of the build, so the build runs first.'
+        - when: builds_front_end
+          unless: {instructions: '\b(npm|yarn|pnpm|bun)\b'}
         - unset: build
+    # An image without a Go compiler copies a binary, which is the path that its command also names.
+    - when: main_package
+      unless: {instructions: '\bgo +(build|install)\b|FROM .*golang'}
+      each: {instructions: '{{copies}}([A-Za-z0-9_/-]*[A-Za-z0-9_]) +([A-Za-z0-9_./-]+)$'}
+      set: {copied: '{{5}}', names: '{{5}}|{{6}}'}
+      replace: [names, '[^|]*/|\.', '']
+      no_file: '{{top}}{{context_dir}}{{copied}}/*'
+      then:
+        - replace: [names, '\|$', '']
+          when: {instructions: '^[[:blank:]]*(CMD|ENTRYPOINT).*[ "/]({{names}})([ "]|$)'}
+          add: {build: '{{cd}}GOOS=linux GOARCH=$FLOTILLA_ARCH CGO_ENABLED=0 {{cgo}}go build -o {{top}}{{context_dir}}{{copied}} {{main_package}}'}
+          why: 'The {{dockerfile}} copies the binary {{copied}}, so that is built first.'
     # An image needs no EXPOSE, so the port may be only in its command, or in the source.
     - first:
         - when: {instructions: '^[[:blank:]]*(EXPOSE|expose)[[:blank:]]+([0-9]+)'}
@@ -57,6 +131,8 @@
           then: [{file: {'{{file}}': '(\.listen\(|(port|PORT) *= *)([0-9]{2,5})'}, set: {port: '{{3}}'}}]
         - when: spring
           set: {port: '8080'}
+        - when: {language: go, source: '(Run|Start|Listen|Serve|Addr)[(:] *("tcp", *)?"[0-9.]*:([0-9]{2,5})"'}
+          set: {port: '{{3}}'}
         - unless: {is_top: '', template: '', folder: 'web|front|api|server|service|app|ui|site|proxy|nginx'}
           set: {worker: 'yes'}
           why: 'The {{dockerfile}} names no port, so it is a worker.'
@@ -90,31 +166,28 @@
     - file: index.html
       set: {description: a static site, template: static.yaml, spa: 'false', upload: ., has_sources: 'yes'}
 
-# A front end can write its output into the module that serves it.
-- when: {template: static, site: '^\.\./([A-Za-z0-9_-]+)/(.*)'}
-  set: {project.embedding: '{{dir}}../{{1}}/', project.embedded_site: '{{2}}', project.embedded_build: '{{build}}', is_library: 'yes'}
-  replace: [project.embedding, '[^/]+/\.\./', '']
-  unset: template
-- when: {project.embedding: '^{{dir}}$', template: ''}
-  unless: uses_dockerfile
-  add: {build: '{{project.embedded_build}}', include: '{{project.embedded_site}}'}
-  why: 'The front end is built into {{project.embedded_site}}, which this service serves.'
+- when: {is_top: '', project.top_is_application: '', language: 'go|python'}
+  unless: [django, uses_dockerfile]
+  set: {project.top_is_api: 'yes'}
+- when: {project.top_is_api: '', template: static, path: '^(front-?end|client|web|webapp|ui)$'}
+  set: {is_separate_site: 'yes'}
 
 - first:
     - when: {project.top_is_all: ''}
       unless: is_top
     - when: [is_folder, project.top_is_application]
+      unless: is_separate_site
       then:
         - when: template
           unless: [problem, process]
           add: {project.notes: '{{path}} is treated as a part of the application at the top. To deploy it separately, run: flotilla init {{path}}'}
     - when: problem
-      add: {project.problems: '{{path}} is not deployed: {{problem}}'}
+      add: {project.problems: '{{path}} is not deployed: {{problem}}', project.missing: '{{folder|name}}'}
     - when: template
       set: {service: 'yes'}
       default: {name: '{{folder|name}}', upload: '{{path}}', support_dir: '{{dir}}'}
     - when: {is_library: '', member_of: ''}
-      unless: is_parent
+      unless: [is_parent, is_served_front_end]
       add: {project.libraries: '{{path}}'}
 
 - when: service
@@ -147,6 +220,10 @@
     - when: project.names
       set: {project.several: 'yes'}
     - add: {project.names: '{{name}}'}
+    - when: {is_inner: '', name: '(^|-)(worker|consumer)s?$'}
+      unless: {worker: '', port: '', language: 'java|go', source: '[lL]isten|[sS]erver|Flask\(|FastAPI\('}
+      set: {worker: 'yes'}
+      why: Its name is that of a worker, and it starts no server.
     - when: config_server
       set: {project.config_server: '{{name}}'}
     # Git usually ignores the directories of packages and build output.

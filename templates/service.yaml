@@ -4,6 +4,8 @@ prepare:{{anchor}}
   - {{*prepare|yaml}}
 release: {{release|yaml}}
 {{*body}}
+{{?data_volume}}# The service's data. A volume ties the service to one node.
+volumes: ['{{data_volume}}']
 writable: [{{writable|list}}]
 generate_secrets: [{{secrets|list}}]
 needs: [{{needs|list}}]

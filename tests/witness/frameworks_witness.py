@@ -304,6 +304,34 @@ func main() {
         project.expect("/debug/pprof/", 404)
 
 
+def go_with_an_inner_server() -> None:
+    """The fixed port is in another package, beside a server that must stay private."""
+    with new_project() as project:
+        project.run("go", "mod", "init", "example.com/shop")
+        project.write({"cmd/api/main.go": 'package main\nimport "example.com/shop/internal/web"\nfunc main() { web.Start() }\n',
+                       "internal/web/web.go": """package web
+
+import ("fmt"; "log"; "net"; "net/http")
+
+type server struct{ http.Server }
+
+func serveMetrics() { log.Fatal(http.ListenAndServe("127.0.0.1:0", http.NotFoundHandler())) }
+
+func Start() {
+	go serveMetrics()
+	var s server
+	s.Addr = fmt.Sprintf("localhost:%d", 4000)
+	s.Handler = http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		address, _, _ := net.SplitHostPort(r.RemoteAddr)
+		fmt.Fprintf(w, "%s://%s%s %s", map[bool]string{true: "https"}[r.TLS != nil], r.Host, r.URL, address)
+	})
+	go func() { log.Fatal(s.ListenAndServe()) }()
+	select {}
+}
+"""})
+        project.init_and_deploy()
+
+
 def dockerfile() -> None:
     """Containers change the firewall, so this case has a network of its own."""
     if machines.INSIDE not in os.environ:
@@ -328,7 +356,8 @@ CMD ["httpd", "-f", "-p", "0.0.0.0:81"]
 
 
 CASES = [django, django_with_a_newer_python, django_with_uv_and_uploads,
-         fastapi, express, express_with_a_fixed_port, nextjs, spring_maven, spring_with_a_newer_java, spring_gradle, go, dockerfile]
+         fastapi, express, express_with_a_fixed_port, nextjs, spring_maven, spring_with_a_newer_java, spring_gradle, go,
+         go_with_an_inner_server, dockerfile]
 
 if __name__ == "__main__":
     sys.exit(rig.run_cases([case for case in CASES if not sys.argv[2:] or case.__name__ in sys.argv[2:]]) if can_isolate()

@@ -23,6 +23,7 @@ rows = {
   'wire_hidden_secrets': {},
   'wire_identity': {},
   'wire_image': {'tags': ['released'], 'timeout': 1200},
+  'wire_init_go': {},
   'wire_init_java': {},
   'wire_isolated_project': {},
   'wire_isolation': {'tags': ['released'], 'timeout': 600},
