@@ -9,7 +9,9 @@
 #include "fleet_cli/cli_volume.h"
 #include "json_in/json_in.h"
 #include "level/level.h"
+#include "manifest/manifest_network.h"
 #include "manifest/manifest_project.h"
+#include "manifest/manifest_show.h"
 #include "manifest/manifest_volume.h"
 
 #include <stdio.h>
@@ -488,27 +490,57 @@ static int reject_other_project_of_that_name(const struct deploy_command *d)
     return CLIENT_OK;
 }
 
+/* Appends each key of `fields` that requires feature version 5, unless `list` has it already. */
+static void list_newest_keys(struct bytes fields, struct buf *list)
+{
+    const struct shape_field *field = NULL;
+    struct bytes value;
+    for (struct reader r = reader_of(fields); shape_next(&MANIFEST_SHAPE, &r, &field, &value);) {
+        const struct bytes one = bytes_of(fields.data, fields.len - reader_left(&r));
+        char key[MANIFEST_KEY_MAX] = "protocol";
+        char quoted[MANIFEST_KEY_MAX + 2];
+        fields = bytes_from(fields, one.len);
+        if (!manifest_has_newer_protocol(one) &&
+            !manifest_find_unsupported_key(one, LEVEL_FOURTH, key)) {
+            continue;
+        }
+        (void)snprintf(quoted, sizeof(quoted), "\"%s\"", key);
+        if (list->len == 0 || memmem(list->data, list->len, quoted, strlen(quoted)) == NULL) {
+            CHECK_OK(buf_printf(list, "%s%s", list->len > 0 ? ", " : "", quoted));
+        }
+    }
+}
+
 static int require_projects(const struct deploy_command *d)
 {
     const struct client *client = &d->work->client;
-    const bool is_isolated = d->services->manifest.isolated;
-    const unsigned required = is_isolated ? LEVEL_FIFTH : LEVEL_FOURTH;
     json_t *status = cli_fleet_try_get(client, "/v1/flotilla/status");
     const uint64_t level = client_number(json_object_get(status, "level"), "level");
     json_decref(status);
-    if (level == 0 || level >= required) {
-        return CLIENT_OK;
+    struct buf keys = {.max = SIZE_MAX};
+    for (size_t i = 0; i < d->count; i++) {
+        if (d->services[i].is_chosen) {
+            list_newest_keys(d->services[i].fields, &keys);
+        }
     }
-    (void)client_fail(client, CLIENT_FAILED,
-                      "%s requires feature version %u, and the cluster has version %llu",
-                      cli_deploy_is_environment(d) ? "--env"
-                      : is_isolated                ? "\"isolated\""
-                                                   : "\"project\"",
-                      required, (unsigned long long)level);
-    return client_next(CLIENT_FAILED, "upgrade all nodes, then see flotilla members level%s",
-                       level == LEVEL_FOURTH && !cli_deploy_is_environment(d)
-                           ? "; or remove \"isolated\" and \"private_tmp\" from the file"
-                           : "");
+    const bool is_environment = cli_deploy_is_environment(d);
+    const unsigned required = keys.len > 0 ? LEVEL_FIFTH : LEVEL_FOURTH;
+    int code = CLIENT_OK;
+    if (level != 0 && level < required) {
+        const bool can_remove = level == LEVEL_FOURTH && !is_environment;
+        (void)client_fail(client, CLIENT_FAILED,
+                          "%s requires feature version %u, and the cluster has version %llu",
+                          is_environment ? "--env"
+                          : keys.len > 0 ? "the service file"
+                                         : "\"project\"",
+                          required, (unsigned long long)level);
+        code =
+            client_next(CLIENT_FAILED, "upgrade all nodes, then see flotilla members level%s%.*s",
+                        can_remove ? "; or remove these keys from the file: " : "",
+                        BYTES_PRINT(can_remove ? buf_bytes(&keys) : BYTES_LITERAL("")));
+    }
+    buf_done(&keys);
+    return code;
 }
 
 int cli_deploy_prepare_project(struct deploy_command *d)
