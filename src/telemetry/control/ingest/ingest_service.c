@@ -129,6 +129,14 @@ bool ingest_protects_all_projects(struct node_edge *edge)
             upgraded_ms == LEVEL_SINCE_FOUNDING);
 }
 
+bool ingest_renames_spans(struct node_edge *edge, const struct ingest_service *service)
+{
+    clk_ms upgraded_ms = 0;
+    return service->isolated_project.len > 0 ||
+           (node_peek(edge, 0, read_upgrade_time, &upgraded_ms) == ERR_OK &&
+            upgraded_ms == LEVEL_SINCE_FOUNDING);
+}
+
 void ingest_attribute_batch(const struct ingest_service *service, struct batch_writer *writer,
                             size_t start)
 {

@@ -22,6 +22,11 @@ struct ingest_service {
  * thread. */
 bool ingest_protects_all_projects(struct node_edge *edge);
 
+/* True if the spans of the service's instances get the service's name in place of their own. That
+ * holds for isolated services, and in clusters that were founded at LEVEL_FIFTH or later: queries
+ * in an older cluster may select the application's name. Call it on `edge`'s thread. */
+bool ingest_renames_spans(struct node_edge *edge, const struct ingest_service *service);
+
 /* Rewrites the streams that `writer` has written from offset `start` on. */
 void ingest_attribute_batch(const struct ingest_service *service, struct batch_writer *writer,
                             size_t start);

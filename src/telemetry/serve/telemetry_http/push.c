@@ -602,7 +602,8 @@ static void begin_push(const struct web_ask *web_request, enum otlp_signal signa
                                             .release = query_value(request, "release")};
     }
     identify_service(push, web_request);
-    if (push->origin.instance.len > 0) {
+    if (push->origin.instance.len > 0 &&
+        ingest_renames_spans(web_request->frontend->web->edge, &push->service)) {
         push->origin.service = push->service.name;
     }
     push->until = loop_now(request->server->loop) + PUSH_BODY_TIME;
