@@ -117,6 +117,7 @@ export const probe = {
   'GET {0} returned status {1} (Host: {2}; to change it, set the probe\'s "host"): {3}': 'GET {0} 返回状态码 {1}（Host 为 {2}，可通过探针的 host 修改）：{3}',
   'GET {0} returned status {1}: {2}': 'GET {0} 返回状态码 {1}：{2}',
   'GET {0} returned status {1}': 'GET {0} 返回状态码 {1}',
+  'GET {0} redirects in a loop; if the application enforces HTTPS, make it trust the header X-Forwarded-Proto': 'GET {0} 陷入重定向循环；如果应用强制使用 HTTPS，请让它信任 X-Forwarded-Proto 请求头',
   'GET {0} at {1}: {2:term}': '向 {1} 请求 GET {0}：{2}',
   'cannot connect to {0}: {1:term}': '无法连接 {0}：{1}',
   'the probe command failed without output': '探针命令失败，且没有输出',

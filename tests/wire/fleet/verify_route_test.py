@@ -21,17 +21,31 @@ from rig import check, wait_until  # noqa: E402
 
 TEMPLATES = pathlib.Path(__file__).resolve().parents[3] / "templates"
 # Redirects / to /home, whose status is $STATUS. With $BEHIND, only requests through the gateway get that status.
-APPLICATION = """import http.server, os
+APPLICATION = """import http.server, os, socket
 class Handler(http.server.BaseHTTPRequestHandler):
     def do_GET(self):
         status = 200 if "BEHIND" in os.environ and "Via" not in self.headers else int(os.environ["STATUS"])
         body = f"<h1>No database</h1> at {os.environ.get('DB')}".encode()
         self.send_response(302 if self.path == "/" else status)
         self.send_header("Location", "/home")
+        self.send_header(os.environ.get("HEADER", "X-Other"), "a=b")
         self.send_header("Content-Length", str(len(body)))
         self.end_headers()
         self.wfile.write(body)
-http.server.ThreadingHTTPServer((os.environ["HOST"], int(os.environ["PORT"])), Handler).serve_forever()
+server = http.server.ThreadingHTTPServer((os.environ["HOST"], int(os.environ["PORT"])), Handler)
+if "NOTIFY_SOCKET" in os.environ:
+    socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM).sendto(b"READY=1", os.environ["NOTIFY_SOCKET"].replace("@", chr(0), 1))
+server.serve_forever()
+"""
+# Accepts HTTPS with the certificate and key in its arguments, and passes the requests to the node as HTTP.
+CDN = """import socket, ssl, sys
+context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+context.load_cert_chain(sys.argv[1], sys.argv[2])
+listener = socket.create_server(("", 443))
+while True:
+    with context.wrap_socket(listener.accept()[0], server_side=True) as client, socket.create_connection((sys.argv[3], 80)) as origin:
+        origin.sendall(client.recv(65536))
+        client.sendall(origin.recv(65536))
 """
 
 
@@ -58,6 +72,21 @@ def a_release_whose_page_fails_never_becomes_stable() -> None:
     check("sesame" not in out + flotilla("why", "broken", code=None) and "is stable" not in out, out)
 
 
+def a_redirect_loop_fails_unless_it_sets_a_cookie() -> None:
+    out = deploy("loop", 1, {"STATUS": "301"}, verify_route=True)
+    check("verify_route: GET /home redirects in a loop" in out, out)
+    deploy("loop", 0, {"STATUS": "301", "HEADER": "Set-Cookie"}, verify_route=True)
+
+
+def services_that_notify_or_speak_http2_are_verified() -> None:
+    keys = {"verify_route": True, "health": {"ready": {"notify": True}}}
+    out = deploy("notify", 1, {"STATUS": "500"}, **keys)
+    check("verify_route: GET /home returned status 500" in out, out)
+    deploy("notify", 0, {"STATUS": "200"}, **keys)
+    out = deploy("http1", 1, {"STATUS": "200"}, verify_route=True, protocol="h2")
+    check("verify_route: " in out and "HTTP2" in out, out)
+
+
 def a_5xx_at_the_gateway_changes_the_exit_code_only_with_the_key() -> None:
     out = deploy("old", 0, {"STATUS": "500"})
     check("is stable" in out and "warning: GET http://old.example/home returned status 500: No database" in out, out)
@@ -71,6 +100,7 @@ def wrong_dns_records_are_reported() -> None:
         wait_until("the other server listens", lambda: cluster.all[1].request("GET", "/", port=80).status == 200)
         node.on("ip", "addr", "add", "10.0.0.100/24", "dev", "eth0")
         point(good="10.0.0.100", parked=cluster.all[1].address, closed=pebble.ADDRESS)
+        hosts.write_text(hosts.read_text() + "2001:db8::1 good.example\n")  # the machine has no IPv6
         out = deploy("dns", 0, {"STATUS": "404"}, verify_route=True, route=[f"{name}.example" for name in ("good", "parked", "closed", "absent")])
     finally:
         other.kill()
@@ -109,20 +139,40 @@ def a_certificate_is_ordered_again_when_dns_changes() -> None:
     machines.run("ip", "addr", "add", "10.0.0.101/24", "dev", "br0")
     (ca.home / "hosts").write_text("10.0.0.101 late.example\n")
     point(late="10.0.0.252")
-    ca.configure(node, ["late.example"])
-    wait_until("the validation fails", lambda: row().get("reason") == "acme_challenge_failed", 120, 0.1)
-    point(late="10.0.0.253")
-    # After three failures, the next regular order is 125 s away.
-    wait_until("three orders have failed", lambda: node.log().count("host=late.example reason=acme_challenge_failed") >= 3, 120, 0.1)
+    deploy("late", 0, {"STATUS": "200"})
+    # New settings start an order at once. After three failures, the next regular order is 125 s away.
+    for count in range(1, 4):
+        file = ca.write_gateway_file(node, [])
+        file.write_text(file.read_text().replace("ops@", f"ops{count}@"))
+        flotilla("gateway", "apply", "-f", file)
+        wait_until("the order fails", lambda: node.log().count("host=late.example reason=acme_challenge_failed") >= count, 120, 0.1)
+    check("certificate: NOT ISSUED" in deploy("late", 0, {"STATUS": "200"}), "the missing certificate is not reported")
     machines.run("ip", "addr", "del", "10.0.0.101/24", "dev", "br0")
     node.on("ip", "addr", "add", "10.0.0.101/24", "dev", "eth0")
     point(late="10.0.0.101")
     wait_until("the certificate is issued", lambda: row()["state"] == "valid", 100, 0.1)
 
 
-CASES = [a_release_whose_page_fails_never_becomes_stable, a_5xx_at_the_gateway_changes_the_exit_code_only_with_the_key,
-         wrong_dns_records_are_reported, an_adaptive_deploy_returns_when_monitoring_begins, a_missing_runtime_is_reported_before_the_upload,
-         a_certificate_is_ordered_again_when_dns_changes]
+def a_cdn_that_does_not_use_https_is_reported() -> None:
+    """Needs the certificate of the previous case, and turns certificates off for the following cases."""
+    cdn = cluster.all[1].spawn(sys.executable, "-c", CDN, ca.certificate, ca.key, node.address)
+    try:
+        wait_until("the CDN listens", lambda: ":443 " in cluster.all[1].on("ss", "-ltn"))
+        point(late=cluster.all[1].address)
+        out = deploy("late", 0, {"STATUS": "200"})
+    finally:
+        cdn.kill()
+        cdn.wait()
+        (node.home / "off.json").write_text('{"certificates": "off"}')
+        flotilla("gateway", "apply", "-f", node.home / "off.json")
+    check("late.example at 10.0.0.2, where HTTPS redirects in a loop" in out, out)
+
+
+# Orders for the hosts of the other cases would slow down the first case.
+CASES = [a_certificate_is_ordered_again_when_dns_changes, a_cdn_that_does_not_use_https_is_reported,
+         a_release_whose_page_fails_never_becomes_stable, a_redirect_loop_fails_unless_it_sets_a_cookie,
+         services_that_notify_or_speak_http2_are_verified, a_5xx_at_the_gateway_changes_the_exit_code_only_with_the_key,
+         wrong_dns_records_are_reported, an_adaptive_deploy_returns_when_monitoring_begins, a_missing_runtime_is_reported_before_the_upload]
 
 if __name__ == "__main__":
     if machines.INSIDE not in os.environ:

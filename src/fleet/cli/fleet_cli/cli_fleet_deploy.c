@@ -295,14 +295,14 @@ static void print_service_urls(const struct deploy_service_definition *s,
 }
 
 /* Without verify_route, the check changes no exit code, and wakes no service that scales to
- * zero. */
+ * zero. Some gRPC servers reset the stream of a GET, so their 5xx is only a warning. */
 static int check_service_urls(const struct deploy_service_definition *s,
                               const struct cli_route_urls *urls)
 {
     const struct manifest *m = &s->manifest;
-    const bool is_required = m->rollout.verify;
+    const bool is_required = m->rollout.verify && m->protocol != MANIFEST_H2;
     bool works = true;
-    if (m->protocol == MANIFEST_H2 || (!is_required && m->scale.min == 0)) {
+    if (!m->rollout.verify && (m->protocol == MANIFEST_H2 || m->scale.min == 0)) {
         return CLIENT_OK;
     }
     for (size_t i = 0; i < m->route.count && works; i++) {

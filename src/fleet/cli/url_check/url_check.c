@@ -82,6 +82,40 @@ static enum err fetch_page(struct url_check *c, clk_ns timeout, struct http_repl
     }
 }
 
+/* A CDN that uses HTTP towards the gateway passes on the gateway's redirect to HTTPS. */
+static bool is_redirect_to_itself(const struct url_check *c, const struct http_reply *reply)
+{
+    const struct bytes location = http_reply_header(reply, BYTES_LITERAL("Location"));
+    char target[PAGE_CHECK_TARGET_MAX];
+    return c->is_tls && bytes_has_prefix(location, BYTES_LITERAL("https:")) &&
+           page_check_redirect(reply->status, location, c->host, target) &&
+           strcmp(target, c->target) == 0 &&
+           http_reply_header(reply, BYTES_LITERAL("Set-Cookie")).len == 0;
+}
+
+static void report_address(const struct url_check *c, const struct net_addr *addr,
+                           const struct http_result *result)
+{
+    const struct http_reply *reply = &result->reply;
+    char ip[NET_IP_TEXT_MAX];
+    const char *finding = NULL;
+    const char *advice = "correct the record, so that it points at the nodes";
+    if (result->err != ERR_OK) {
+        finding = "which this machine cannot reach: ";
+    } else if (is_redirect_to_itself(c, reply)) {
+        finding = "where HTTPS redirects in a loop";
+        advice = "if that is a CDN or a proxy, make it use HTTPS to the nodes";
+    } else if (!is_refused_by_gateway(reply) &&
+               !bytes_eq_str(http_reply_header(reply, BYTES_LITERAL("X-Request-Id")), REQUEST_ID)) {
+        finding = "where another server responds";
+    }
+    if (finding != NULL) {
+        (void)client_fail(c->client, CLIENT_OK, "warning: DNS points %s at %s, %s%s; %s", c->name,
+                          net_ip_format(addr, ip), finding,
+                          result->err != ERR_OK ? err_text(result->err) : "", advice);
+    }
+}
+
 /* An address need not be a node's: a load balancer, a CDN or NAT may lead to the gateway. */
 static void check_dns(const struct url_check *c, clk_ns timeout)
 {
@@ -100,26 +134,17 @@ static void check_dns(const struct url_check *c, clk_ns timeout)
         return;
     }
     for (size_t i = 0; i < found; i++) {
-        if (!net_addr_eq(&addrs[i], &c->node)) {
+        struct net_addr local;
+        /* Many workstations and CI runners have no IPv6, which says nothing about the record. */
+        if (!net_addr_eq(&addrs[i], &c->node) && (addrs[i].sa.any.sa_family != AF_INET6 ||
+                                                  net_addr_toward(&addrs[i], &local) == ERR_OK)) {
             calls[count++] = make_call(c, &addrs[i], timeout);
         }
     }
     struct http_result *results = mem_alloc_array(RESOLVER_TRIED_MAX, sizeof(*results));
     http_call_all(calls, count, results);
     for (size_t i = 0; i < count; i++) {
-        const struct http_reply *reply = &results[i].reply;
-        const bool has_reply = results[i].err == ERR_OK;
-        if (!has_reply ||
-            (!is_refused_by_gateway(reply) &&
-             !bytes_eq_str(http_reply_header(reply, BYTES_LITERAL("X-Request-Id")), REQUEST_ID))) {
-            (void)client_fail(c->client, CLIENT_OK,
-                              "warning: DNS points %s at %s, %s%s; correct the record, so that it "
-                              "points at the nodes",
-                              c->name, net_ip_format(&calls[i].addr, ip),
-                              has_reply ? "where another server responds"
-                                        : "which this machine cannot reach: ",
-                              has_reply ? "" : err_text(results[i].err));
-        }
+        report_address(c, &calls[i].addr, &results[i]);
         http_reply_done(&results[i].reply);
     }
     mem_free(results);

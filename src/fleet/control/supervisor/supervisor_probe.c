@@ -5,7 +5,7 @@
  * these probes start immediately.
  *
  * With verify_route, the first instances of a release are ready only after one more request, for
- * the page of their route (ADR 0180). */
+ * the page of their route. An instance with `protocol: h2` must answer a PING instead (ADR 0180). */
 #include "http1/http1_trace.h"
 #include "ingest/ingest_service.h"
 #include "lifecycle/lifecycle_worker.h"
@@ -26,7 +26,8 @@
 /* time after a start before the reason for not being ready is reported */
 #define START_GRACE CLK_S(1)
 /* between the requests of verify_route, each of which may make the application report an error */
-#define VERIFY_PAUSE CLK_S(1)
+#define VERIFY_PAUSE          CLK_S(1)
+#define VERIFY_NOTIFIED_PAUSE CLK_MS(100)
 /* the first request may have to load much of the application */
 #define VERIFY_REQUEST_TIMEOUT CLK_S(30)
 
@@ -46,11 +47,13 @@ struct probe_request {
     struct loop_timer timer;
     struct tcp_conn conn;
     struct http_fetch fetch;
-    struct probe *call;  /* the gRPC health check */
-    struct bytes output; /* its output, while the verdict is handled */
-    bool verifies;       /* true for the request of verify_route */
-    unsigned redirects;  /* that led to this request */
-    char path[];         /* followed by a zero byte and the Host header's value */
+    struct probe *call;    /* the gRPC health check */
+    struct bytes output;   /* its output, while the verdict is handled */
+    bool verifies;         /* true for the request of verify_route */
+    unsigned redirects;    /* that led to this request */
+    bool was_given_cookie; /* by one of those redirects */
+    bool is_loop;          /* the response is one redirect too many */
+    char path[];           /* followed by a zero byte and the Host header's value */
 };
 
 static enum lifecycle_probe_kind probe_type_of(const struct supervised_probe *probe)
@@ -61,27 +64,33 @@ static enum lifecycle_probe_kind probe_type_of(const struct supervised_probe *pr
 static void start_network_probe(struct supervised_probe *probe, const struct manifest_probe *given,
                                 enum lifecycle_probe_method kind, bool verifies);
 
-static void request_page(struct supervised_instance *it, const char *target, unsigned redirects)
+static struct probe_request *request_page(struct supervised_instance *it, const char *target)
 {
     struct supervised_probe *probe = &it->probes[LIFECYCLE_READY];
     const struct manifest_probe given = {.get = bytes_of_str(target),
                                          .host = it->manifest.health.ready.host,
                                          .timeout = VERIFY_REQUEST_TIMEOUT};
     probe->is_pending = true;
-    start_network_probe(probe, &given, LIFECYCLE_METHOD_GET, true);
-    probe->request->redirects = redirects;
+    start_network_probe(
+        probe, &given,
+        it->manifest.protocol == MANIFEST_H2 ? LIFECYCLE_METHOD_GRPC : LIFECYCLE_METHOD_GET, true);
+    return probe->request;
+}
+
+static bool needs_verification(const struct supervised_instance *it)
+{
+    return it->is_on_trial && !it->is_verified && !it->lifecycle.was_ready &&
+           it->manifest.route.count > 0;
 }
 
 /* Returns false if the instance needs no request for verify_route. */
 static bool start_verification(struct supervised_instance *it)
 {
-    const struct manifest *m = &it->manifest;
     char target[PAGE_CHECK_TARGET_MAX];
-    if (!it->is_on_trial || it->is_verified || it->lifecycle.was_ready || m->route.count == 0 ||
-        m->protocol == MANIFEST_H2 || !page_check_target(m->route.at[0].name, target)) {
+    if (!needs_verification(it) || !page_check_target(it->manifest.route.at[0].name, target)) {
         return false;
     }
-    request_page(it, target, 0);
+    (void)request_page(it, target);
     return true;
 }
 
@@ -168,6 +177,11 @@ static void describe_probe_failure(const struct probe_request *request,
     const int path_len = (int)min_u64(strcspn(request->path, "?"), 200);
     if (request->kind == LIFECYCLE_METHOD_GRPC) {
         (void)snprintf(dest, PROBE_MESSAGE_MAX, "%.*s", BYTES_PRINT(request->output));
+    } else if (request->is_loop) {
+        (void)snprintf(dest, PROBE_MESSAGE_MAX,
+                       "GET %.*s redirects in a loop; if the application enforces HTTPS, make it "
+                       "trust the header X-Forwarded-Proto",
+                       path_len, request->path);
     } else if (request->result == ERR_REFUSED) {
         (void)snprintf(dest, PROBE_MESSAGE_MAX, "nothing is listening on %s ($HOST:$PORT)", addr);
     } else if (request->kind == LIFECYCLE_METHOD_GET && request->result == ERR_OK &&
@@ -193,6 +207,26 @@ static void describe_probe_failure(const struct probe_request *request,
 
 static void on_probe_due(struct loop_timer *timer);
 
+/* Returns true if the response redirects to another page of the instance, and writes its target. */
+static bool find_redirect(const struct probe_request *request, char dest[PAGE_CHECK_TARGET_MAX])
+{
+    char addr[NET_ADDR_TEXT_MAX];
+    const struct http_fetch *fetch = &request->fetch;
+    return request->kind == LIFECYCLE_METHOD_GET &&
+           page_check_redirect(fetch->status, http_fetch_header(fetch, BYTES_LITERAL("Location")),
+                               fetch->host.len > 0
+                                   ? fetch->host
+                                   : bytes_of_str(net_addr_format(&request->addr, addr)),
+                               dest);
+}
+
+/* The probe returns no cookies, so a browser may get past the redirects that set one. */
+static bool has_seen_cookie(const struct probe_request *request)
+{
+    return request->was_given_cookie ||
+           http_fetch_header(&request->fetch, BYTES_LITERAL("Set-Cookie")).len > 0;
+}
+
 /* The planner fails the release when the status text begins with FLEET_NOT_VERIFIED. */
 static void on_verification_result(struct supervised_instance *it,
                                    const struct probe_request *request, const char *failure)
@@ -210,16 +244,10 @@ static void on_verification_result(struct supervised_instance *it,
         probe->is_pending = false;
         loop_timer_after(it->supervisor->controller.loop, &probe->timer, VERIFY_PAUSE,
                          on_probe_due);
-        return;
-    }
-    char addr[NET_ADDR_TEXT_MAX];
-    const struct http_fetch *fetch = &request->fetch;
-    if (request->redirects < PAGE_CHECK_REDIRECTS_MAX &&
-        page_check_redirect(
-            fetch->status, http_fetch_header(fetch, BYTES_LITERAL("Location")),
-            fetch->host.len > 0 ? fetch->host : bytes_of_str(net_addr_format(&request->addr, addr)),
-            text)) {
-        request_page(it, text, request->redirects + 1);
+    } else if (request->redirects < PAGE_CHECK_REDIRECTS_MAX && find_redirect(request, text)) {
+        struct probe_request *next = request_page(it, text);
+        next->redirects = request->redirects + 1;
+        next->was_given_cookie = has_seen_cookie(request);
     } else {
         it->is_verified = true;
         supervised_on_probe_result(it, LIFECYCLE_READY, true, BYTES_LITERAL(""));
@@ -256,8 +284,11 @@ static void on_http_probe_response(struct http_fetch *fetch, enum err err)
     struct probe_request *request = CONTAINER_OF(fetch, struct probe_request, fetch);
     request->result = err;
     const unsigned first_failure = request->verifies ? 500 : 400;
-    finish_probe_request(request,
-                         err == ERR_OK && fetch->status >= 200 && fetch->status < first_failure);
+    char target[PAGE_CHECK_TARGET_MAX];
+    request->is_loop = err == ERR_OK && request->redirects == PAGE_CHECK_REDIRECTS_MAX &&
+                       find_redirect(request, target) && !has_seen_cookie(request);
+    finish_probe_request(request, err == ERR_OK && fetch->status >= 200 &&
+                                      fetch->status < first_failure && !request->is_loop);
 }
 
 static void on_probe_closed(struct tcp_conn *conn)
@@ -306,7 +337,7 @@ static void on_grpc_health_result(void *self, enum registry_status status, struc
     finish_probe_request(request, status == REGISTRY_PASSING);
 }
 
-/* Runs one gRPC health check. A check without an interval starts at once. */
+/* Runs one gRPC health check, or the PING of verify_route. A check without an interval starts at once. */
 static void start_grpc_health_check(struct probe_request *request,
                                     const struct manifest_probe *given)
 {
@@ -315,7 +346,7 @@ static void start_grpc_health_check(struct probe_request *request,
     (void)snprintf(target, sizeof(target), "%s%s%.*s", net_addr_format(&request->addr, addr),
                    given->service.len > 0 ? "/" : "", BYTES_PRINT(given->service));
     const struct registry_check check = {
-        .type = REGISTRY_CHECK_GRPC,
+        .type = request->verifies ? REGISTRY_CHECK_H2PING : REGISTRY_CHECK_GRPC,
         .status = REGISTRY_CRITICAL,
         .def = {.target = bytes_of_str(target), .timeout_ms = given->timeout / CLK_MS(1)}};
     const struct probe_cfg cfg = {
@@ -435,16 +466,21 @@ void supervised_probes_cancel(struct supervised_instance *it)
     update_starting_instance_count(it, false);
 }
 
+static bool has_notified(const struct supervised_instance *it)
+{
+    return it->lifecycle.manifest != NULL && it->lifecycle.process == LIFECYCLE_RUNNING &&
+           lifecycle_probe_method(&it->lifecycle, LIFECYCLE_READY) == LIFECYCLE_METHOD_NOTIFY &&
+           shim_status(it->shim)->ready;
+}
+
 void supervised_mark_ready_without_probe(struct supervised_instance *it)
 {
     if (it->lifecycle.manifest == NULL || it->lifecycle.process != LIFECYCLE_RUNNING ||
         it->lifecycle.was_ready) {
         return;
     }
-    const enum lifecycle_probe_method kind =
-        lifecycle_probe_method(&it->lifecycle, LIFECYCLE_READY);
-    if (kind == LIFECYCLE_METHOD_NONE ||
-        (kind == LIFECYCLE_METHOD_NOTIFY && shim_status(it->shim)->ready)) {
+    if (lifecycle_probe_method(&it->lifecycle, LIFECYCLE_READY) == LIFECYCLE_METHOD_NONE ||
+        (has_notified(it) && !needs_verification(it))) {
         lifecycle_record_probe(&it->lifecycle, LIFECYCLE_READY, true);
     }
 }
@@ -457,7 +493,10 @@ void supervised_probes_schedule(struct supervised_instance *it)
     const clk_ns least = it->is_starting ? it->supervisor->starting * PAUSE_PER_START : 0;
     for (enum lifecycle_probe_kind which = 0; which < LIFECYCLE_PROBES; which++) {
         struct supervised_probe *probe = &it->probes[which];
-        const clk_ns pause = lifecycle_probe_interval(&it->lifecycle, which, now);
+        /* After READY=1, a connection to the port begins the verification. */
+        const clk_ns pause = which == LIFECYCLE_READY && needs_verification(it) && has_notified(it)
+                                 ? VERIFY_NOTIFIED_PAUSE
+                                 : lifecycle_probe_interval(&it->lifecycle, which, now);
         if (pause == CLK_NEVER) {
             cancel_probe(probe);
         } else if (!probe->is_pending && !loop_timer_is_set(&probe->timer)) {

@@ -7,7 +7,7 @@
 
 enum {
     PAGE_CHECK_TARGET_MAX = 2048,
-    PAGE_CHECK_REDIRECTS_MAX = 5,
+    PAGE_CHECK_REDIRECTS_MAX = 10,
     PAGE_CHECK_BODY_MAX = 4096, /* the part of a body that an excerpt is taken from */
     PAGE_CHECK_EXCERPT_MAX = 200
 };
