@@ -48,8 +48,10 @@ def check_replacements(site: Site) -> None:
     image = images.write(site.home / "images", [images.busybox(), images.Layer().file("/www/stats", "orders_total 7\n")]).reference
     (site.home / "prometheus.yml").write_text("scrape_configs: [{metrics_path: /stats, static_configs: [{targets: ['app:80']}]}]\n")
     project = json.dumps({"name": "p", "services": {
-        "app": {"image": image, "expose": ["80"], "command": ["httpd", "-f", "-h", "/www"], "x-flotilla": {"rollout": {"steps": "none", "watch": "off", "healthy": "0s"}},
-                "environment": {"SPRING_APPLICATION_NAME": "owners", "SPANS": "http://zipkin:9411/api/v2/spans"}},
+        "app": {"image": image, "ports": [{"target": 80, "published": "8080"}], "command": ["httpd", "-f", "-h", "/www"], "x-flotilla": {"rollout": {"steps": "none", "watch": "off", "healthy": "0s"}},
+                "environment": {"SPRING_APPLICATION_NAME": "owners", "SPANS": "http://zipkin:9411/api/v2/spans",
+                                "OTLP": "http://jaeger:4317"}},
+        "jaeger": {"image": "jaegertracing/all-in-one"},
         "name_server": {"image": "shop/registry", "ports": [{"target": 8761, "published": "8761"}]},
         "consul": {"image": "hashicorp/consul"},
         "zipkin": {"image": "openzipkin/zipkin", "ports": [{"target": 9411, "published": "9411"}]},
@@ -58,11 +60,11 @@ def check_replacements(site: Site) -> None:
 
     site.run("import", "compose", "-", given=project)
     output = site.run("deploy", code=1)
-    check("cannot publish port 8761" in output and "cannot publish port 9411" in output, output)
+    check(all(f"cannot publish port {port}" in output for port in (8080, 8761, 9411)), output)
     check("zipkin" not in site.run("ps"), "a rollout has begun")
 
-    site.run("import", "compose", "-", "--force", "--replace", "all", given=project)
-    site.run("deploy")
+    site.run("import", "compose", "-", "--force", "--replace", "all", "--route", "app", given=project)
+    check("GET http://127.0.0.1:8080/ returned status 404" in site.run("deploy") and "jaeger" not in site.run("ps"), "the page is not served")
     site.post("$EUREKA_CLIENT_SERVICEURL_DEFAULTZONE/apps/OWNERS", {"instance": {
         "instanceId": "owners-1", "app": "OWNERS", "vipAddress": "owners", "hostName": "10.9.9.9", "ipAddr": "10.9.9.9", "status": "UP",
         "port": {"$": 80, "@enabled": "true"}, "dataCenterInfo": {"name": "MyOwn"}}})
@@ -71,6 +73,13 @@ def check_replacements(site: Site) -> None:
     site.post("$SPANS", [{"traceId": "a1" * 16, "id": "b2" * 8, "name": "find-owner", "timestamp": time.time_ns() // 1000, "duration": 900,
                           "localEndpoint": {"serviceName": "app"}}])
     site.wait_shown("find-owner", "traces")
+    # An isolated container that is recognized by its connection still cannot write under another service's name.
+    now = str(time.time_ns())
+    site.post("$OTLP/v1/traces", {"resourceSpans": [{
+        "resource": {"attributes": [{"key": "service.name", "value": {"stringValue": "billing"}}]},
+        "scopeSpans": [{"spans": [{"traceId": "c3" * 16, "spanId": "d4" * 8, "name": "pay", "startTimeUnixNano": now, "endTimeUnixNano": now}]}]}]})
+    site.wait_shown("pay", "traces", "app")
+    check("billing" not in site.run("traces"), "the span has a foreign name")
     site.wait_shown('job="', "logs", "query", "--promql", "--instant", "orders_total")
 
 

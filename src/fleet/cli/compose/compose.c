@@ -256,7 +256,7 @@ static void translate_service(struct compose_service *service)
     compose_translate_process(service);
     compose_translate_lifecycle(service);
     compose_translate_startup(service);
-    if (!service->is_job && json_object_get(overrides, "route") == NULL &&
+    if (!service->is_job && !service->is_routed && json_object_get(overrides, "route") == NULL &&
         json_object_get(overrides, "rollout") == NULL) {
         /* A canary is judged by requests through the gateway, and would wait for them in vain. */
         compose_set_output(service, "rollout.steps", "none");
@@ -383,6 +383,7 @@ static enum err translate_project(struct compose_project *project, struct err_no
     project->whole = compose_retain(project, json_deep_copy(project->in));
     mark_services_that_are_jobs(project);
     compose_move_sidecar_ports(project);
+    TRY(compose_add_routes(project, note));
     for (size_t i = 0; i < project->count; i++) {
         translate_service(&project->services[i]);
     }
@@ -434,11 +435,11 @@ static enum err unescape_and_parse_config(struct bytes config, json_t **ret_root
 }
 
 enum err compose_translate(struct bytes config, const char *dir, const char *home,
-                           struct flag_texts replace, struct compose_result *result,
+                           struct compose_choices choices, struct compose_result *result,
                            struct err_note *note)
 {
     struct compose_project project = {
-        .dir = dir, .home = home, .replace = replace, .result = result};
+        .dir = dir, .home = home, .choices = choices, .result = result};
     *result = (struct compose_result){.files = json_object()};
     buf_init(&result->file, COMPOSE_BYTES_MAX);
     buf_init(&result->report, COMPOSE_BYTES_MAX);

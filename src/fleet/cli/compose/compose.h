@@ -19,6 +19,12 @@ enum {
 /* The directory, next to the service file, for files whose content is in the compose file. */
 #define COMPOSE_FILES_DIR "flotilla-files"
 
+/* The values of the flags that change the translation. */
+struct compose_choices {
+    struct flag_texts replace;
+    struct flag_texts routes; /* each is SERVICE or SERVICE=ROUTE */
+};
+
 struct compose_result {
     struct buf file;   /* the service file, in YAML */
     struct buf report; /* lines of text without control characters */
@@ -29,13 +35,12 @@ struct compose_result {
 };
 
 /* Translates `config`. `dir` is the absolute path of the directory for the service file, and `home`
- * is the user's home directory. `replace` has the values of --replace. Looks at the sources of bind
- * mounts, but changes no file. Returns ERR_BAD_INPUT or ERR_TOO_LARGE with a note, or ERR_NOT_FOUND
- * with a note if a value of `replace` is not a service that can be replaced. Call
- * compose_result_done in either case. */
+ * is the user's home directory. Looks at the sources of bind mounts, but changes no file. Returns
+ * ERR_BAD_INPUT or ERR_TOO_LARGE with a note, or ERR_NOT_FOUND with a note if `choices` names no
+ * suitable service. Call compose_result_done in either case. */
 ERR_CHECKED enum err compose_translate(struct bytes config, const char *dir, const char *home,
-                                       struct flag_texts replace, struct compose_result *result,
-                                       struct err_note *note);
+                                       struct compose_choices choices,
+                                       struct compose_result *result, struct err_note *note);
 void compose_result_done(struct compose_result *result);
 
 /* True if a volume's name, without its project, or its path in the container suggests files that

@@ -27,7 +27,7 @@ enum {
 struct import_options {
     struct flag_texts profiles;
     struct flag_texts env_files;
-    struct flag_texts replace;
+    struct compose_choices choices;
     const char *project;
     bool force;
     bool dry_run;
@@ -220,13 +220,14 @@ static int translate_and_write_project(const struct client *client,
     int code = CLIENT_OK;
     const enum err err =
         compose_translate(config, logical != NULL ? logical : dir, home != NULL ? home : "/",
-                          options->replace, &result, &note);
+                          options->choices, &result, &note);
     if (err != ERR_OK) {
         text_hide_controls((uint8_t *)note.text, strlen(note.text));
-        code = client_next(client_fail(client, CLIENT_FAILED, "cannot import: %s", note.text),
-                           err == ERR_NOT_FOUND
-                               ? "pass --dry-run instead to see which can be replaced"
-                               : "check the output of docker compose config --format json");
+        code =
+            client_next(client_fail(client, CLIENT_FAILED, "cannot import: %s", note.text),
+                        err == ERR_NOT_FOUND
+                            ? "pass --dry-run instead to see the services and which can be replaced"
+                            : "check the output of docker compose config --format json");
     } else if (options->dry_run) {
         code = client_print(client, buf_bytes(&result.file));
     } else {
@@ -278,7 +279,8 @@ static const struct flag FLAGS_IMPORT_COMPOSE[] = {
     FLAG_ALIAS("p", "project"), FLAG_ALIAS("project-name", "project"),
     {"profile", FLAG_TEXTS, "NAME", "Also import the services of this profile (repeatable)", AT(profiles)},
     {"env-file", FLAG_TEXTS, "FILE", "Read variables from this file instead of .env (repeatable)", AT(env_files)},
-    {"replace", FLAG_TEXTS, "SERVICE", "Use Flotilla instead of this Eureka, Consul, Zipkin, Jaeger or Prometheus service; \"all\" selects those without an obstacle (repeatable)", AT(replace)},
+    {"replace", FLAG_TEXTS, "SERVICE", "Use Flotilla instead of this Eureka, Consul, Zipkin, Jaeger or Prometheus service; \"all\" selects those without an obstacle (repeatable)", AT(choices.replace)},
+    {"route", FLAG_TEXTS, "SERVICE[=HOST]", "Serve this service's main port through the gateway instead of publishing it (repeatable)", AT(choices.routes)},
     {"force", FLAG_SWITCH, NULL, "Replace an existing flotilla.yaml", AT(force)},
     {"dry-run", FLAG_SWITCH, NULL, "Print the service file instead of writing it", AT(dry_run)},
 };

@@ -101,9 +101,9 @@ static void report_port_collision(struct compose_service *service, unsigned port
             compose_add_report_message(
                 service, COMPOSE_WARNING,
                 "ports: the nodes use port %u by default, so flotilla deploy can reject it; "
-                "publish "
-                "another port, use \"route\" for HTTP, or move the server's --%s listener",
-                port, NODE_PORTS[i].flag);
+                "publish another port, move the server's --%s listener, or import with --route %s "
+                "to serve its main port through the gateway",
+                port, NODE_PORTS[i].flag, compose_shell_quote(service->project, service->original));
         }
     }
     if ((port == 80 || port == 443) && !is_udp) {
@@ -149,6 +149,11 @@ static void translate_port(struct compose_service *service, json_t *entry)
                                    "ports: an entry has no valid \"target\"");
     } else if (!add_port(service, target, suffix)) {
         return;
+    } else if (service->is_routed && suffix[0] == '\0' &&
+               read_port(json_string_value(json_object_get(service->out, "port"))) == target) {
+        compose_add_report_message(service, COMPOSE_NOTE,
+                                   "ports: %u is served through the gateway, and is not published",
+                                   target);
     } else if (read_port(published) == 0) {
         compose_add_report_message(
             service, COMPOSE_NOTE,
@@ -250,6 +255,26 @@ static bool is_portless_background_worker(const struct compose_service *service)
     return is_shared && !is_called && json_object_get(service->out, "build") != NULL &&
            (json_array_size(json_object_get(own, "command")) > 0 ||
             json_array_size(json_object_get(own, "entrypoint")) > 0);
+}
+
+enum err compose_add_routes(struct compose_project *project, struct err_note *note)
+{
+    for (size_t i = 0; i < project->choices.routes.count; i++) {
+        const char *value = project->choices.routes.at[i];
+        const size_t len = strcspn(value, "=");
+        const char *name = compose_sprintf(project, "%.*s", (int)len, value);
+        struct compose_service *service = compose_find_service(project, name);
+        if (service == NULL || service->is_job || compose_find_primary(service) != NULL) {
+            return err_note_set(note, ERR_NOT_FOUND,
+                                "\"%s\" is not a service of the project that can have a route",
+                                name);
+        }
+        service->is_routed = true;
+        compose_append_output_if_new(service, "route", value[len] == '=' ? value + len + 1 : "/*");
+        (void)json_object_set_new(service->out, "adaptive_rollout", json_true());
+        (void)json_object_set_new(service->out, "verify_route", json_true());
+    }
+    return ERR_OK;
 }
 
 void compose_translate_ports(struct compose_service *service)

@@ -30,13 +30,14 @@ struct compose_service {
     bool is_disabled; /* has 0 replicas, or is replaced */
     bool is_replaced;
     bool has_debugger;
+    bool is_routed; /* by --route, so its main port is not published */
 };
 
 /* The state of the translation of one Compose project. */
 struct compose_project {
     const char *dir;
     const char *home;
-    struct flag_texts replace;
+    struct compose_choices choices;
     const char *name;
     json_t *in;
     const json_t *whole; /* a copy of the input, with only `volumes_from` resolved */
@@ -106,6 +107,9 @@ bool compose_translate_sidecar(struct compose_service *service);
 void compose_check_primary(struct compose_service *service);
 /* True if the service's name, image or command suggests a script, such as a migration. */
 bool compose_is_likely_one_shot(const struct compose_service *service);
+/* Applies --route. Call it before the services are translated. Returns ERR_NOT_FOUND with a note if
+ * a value names no service that can have a route. */
+ERR_CHECKED enum err compose_add_routes(struct compose_project *project, struct err_note *note);
 void compose_translate_ports(struct compose_service *service);
 void compose_translate_aliases(struct compose_service *service);
 /* Rejects a service whose link has the name of another service. Runs after all services are

@@ -209,8 +209,8 @@ static void draft_services(struct replacement *r, struct compose_service *drafts
 static bool is_requested(const struct compose_project *project, const char *name)
 {
     bool found = false;
-    for (size_t i = 0; i < project->replace.count; i++) {
-        found = found || strcmp(project->replace.at[i], name) == 0;
+    for (size_t i = 0; i < project->choices.replace.count; i++) {
+        found = found || strcmp(project->choices.replace.at[i], name) == 0;
     }
     return found;
 }
@@ -250,8 +250,8 @@ enum err compose_replace_services(struct compose_project *project, struct err_no
             replace_or_report(&r);
         }
     }
-    for (size_t i = 0; i < project->replace.count; i++) {
-        const char *name = project->replace.at[i];
+    for (size_t i = 0; i < project->choices.replace.count; i++) {
+        const char *name = project->choices.replace.at[i];
         const struct compose_service *service = compose_find_service(project, name);
         if (strcmp(name, "all") != 0 && (service == NULL || !service->is_replaced)) {
             return err_note_set(note, ERR_NOT_FOUND,

@@ -29,8 +29,8 @@ static enum err translate(const char *config, struct err_note *note)
         write_raw(&w, *at == '~' ? bytes_of_str(dir) : bytes_of(*at == '\'' ? "\"" : at, 1));
     }
     compose_result_done(&result);
-    const enum err err =
-        compose_translate(buf_bytes(&json), dir, "/home/me", (struct flag_texts){0}, &result, note);
+    const enum err err = compose_translate(buf_bytes(&json), dir, "/home/me",
+                                           (struct compose_choices){0}, &result, note);
     buf_done(&json);
     return err;
 }

@@ -18,6 +18,7 @@
 static char dir[] = "/tmp/flotilla-test-XXXXXX"; /* the project's directory */
 static char config_path[sizeof(dir) + sizeof("/p.yml")];
 static struct compose_result result;
+static const char *route; /* the value of --route, or NULL */
 
 /* In `services`, ' stands for " and ~ for the project's directory. `replace` may be NULL. */
 static enum err translate(const char *services, const char *replace)
@@ -32,7 +33,7 @@ static enum err translate(const char *services, const char *replace)
     }
     write_raw(&w, BYTES_LITERAL("}}"));
     compose_result_done(&result);
-    const struct flag_texts names = {&replace, replace != NULL};
+    const struct compose_choices names = {{&replace, replace != NULL}, {&route, route != NULL}};
     const enum err err =
         compose_translate(buf_bytes(&json), dir, "/home/me", names, &result, &note);
     buf_done(&json);
@@ -172,6 +173,24 @@ static void the_targets_of_prometheus_are_scraped(void **state)
     HAS("cannot be read: line ");
 }
 
+static void a_route_replaces_the_published_main_port(void **state)
+{
+    (void)state;
+    static const char WEB[] = "'web': {'image': 'x', 'ports': [{'target': 80, 'published': '8080'},"
+                              "{'target': 81, 'published': '81'}]}";
+    import(WEB, NULL, 1);
+    HAS("import with --route web ");
+    OMITS("route:");
+    route = "web=shop.example";
+    import(WEB, NULL, 1);
+    HAS("route: [shop.example]\n");
+    HAS("publish: [81:81]\n");
+    HAS("verify_route: true\n");
+    route = "wbe";
+    assert_int_equal(translate(WEB, NULL), ERR_NOT_FOUND);
+    route = NULL;
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -180,6 +199,7 @@ int main(void)
         cmocka_unit_test(the_clients_of_a_registry_use_their_node),
         cmocka_unit_test(an_obstacle_keeps_a_server_unless_it_is_named),
         cmocka_unit_test(the_targets_of_prometheus_are_scraped),
+        cmocka_unit_test(a_route_replaces_the_published_main_port),
     };
     if (mkdtemp(dir) == NULL) {
         return 1;

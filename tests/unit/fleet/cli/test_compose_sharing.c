@@ -28,7 +28,7 @@ static void import_services(const char *services)
     }
     compose_result_done(&result);
     assert_int_equal(compose_translate(bytes_of_str(config), "/p", "/home/me",
-                                       (struct flag_texts){0}, &result, &note),
+                                       (struct compose_choices){0}, &result, &note),
                      ERR_OK);
 }
 
