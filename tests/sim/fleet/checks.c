@@ -3,6 +3,8 @@
 
 enum {
     FAILURES_SHOWN = 5,
+    CONCLUSIVE_MS = 5000,
+    IDLE_MS = 10000,
     MOVE_RETRY_MS = 10 * 60000
 };
 
@@ -265,6 +267,27 @@ void check_desired_state(struct fleet_simulation *w, const struct sim_instance *
 
 /* ---- releases and runs ----------------------------------------------------------------------- */
 
+/* A step of an adaptive release ends early only on evidence that one leader has seen for a while. */
+void check_step(struct fleet_simulation *w, const struct sim_service *app,
+                const struct fleet_rollout_state *next)
+{
+    const struct fleet_rollout_state *now = &app->deployment;
+    const struct release_spec *spec = app->specs[now->candidate];
+    const struct step_evidence *seen = &w->evidence[app - w->apps];
+    if (spec == NULL || !spec->is_adaptive || next->candidate != now->candidate ||
+        now->step_ms == 0 || next->step <= now->step ||
+        seen->now_ms >= now->step_ms + spec->step_ms) {
+        return;
+    }
+    w->coverage->early_steps++;
+    const clk_ms since_ms = max_u64(now->step_ms, seen->led_ms);
+    const bool is_idle = seen->is_idle && spec->promotes_idle && !spec->is_portless;
+    if (!(seen->is_conclusive && seen->now_ms >= since_ms + CONCLUSIVE_MS) &&
+        !(is_idle && seen->now_ms >= since_ms + IDLE_MS)) {
+        report_violation(w, "a step of release %u has ended without evidence", now->candidate);
+    }
+}
+
 void check_release(struct fleet_simulation *w, struct sim_service *app, const struct fleet_row *row)
 {
     const struct fleet_release *release = &row->release;
@@ -295,6 +318,9 @@ void check_release(struct fleet_simulation *w, struct sim_service *app, const st
         begins_with(release->reason, "the release command failed") &&
         memmem(release->reason.data, release->reason.len, "was lost", 8) != NULL;
     w->coverage->commands_lost += is_command_lost;
+    w->coverage->unverified +=
+        has_failed && memmem(release->reason.data, release->reason.len, FLEET_NOT_VERIFIED,
+                             strlen(FLEET_NOT_VERIFIED)) != NULL;
     if (has_failed && spec->flaw == FLAW_NONE && !spec->was_hurt && !is_by_people &&
         !is_command_lost && !begins_with(release->reason, "no progress")) {
         report_violation(w, "release %u is sound, and has failed: %.*s", row->number,

@@ -24,17 +24,20 @@ enum fault {
 #define ALL       ((1U << FAULTS) - 1)
 
 static const struct fault_profile PROFILES[] = {
-    {"nodes", NODES, false, false, 0, false, false},
-    {"programs", PROGRAMS | OF(LOAD), false, false, 0, false, false},
-    {"people", OF(ORDERS) | OF(LOAD) | OF(FLAWS) | OF(LEADER), false, false, 10, false, false},
-    {"exclusive", NODES | OF(ORDERS) | OF(FLAWS), false, false, 100, false, false},
-    {"full", ALL, true, false, 10, false, false},
-    {"jobs", ALL, false, true, 0, false, false},
-    {"everything", ALL, false, false, 20, false, false},
-    {"crowded", ALL, true, true, 20, false, false},
-    {"volumes", ALL, false, false, 20, true, false},
-    {"stop-first", ALL, false, false, 10, false, true},
-    {"shared-volumes", ALL, false, false, 10, true, true},
+    {"nodes", NODES, false, false, 0, false, false, false},
+    {"programs", PROGRAMS | OF(LOAD), false, false, 0, false, false, false},
+    {"people", OF(ORDERS) | OF(LOAD) | OF(FLAWS) | OF(LEADER), false, false, 10, false, false,
+     false},
+    {"exclusive", NODES | OF(ORDERS) | OF(FLAWS), false, false, 100, false, false, false},
+    {"full", ALL, true, false, 10, false, false, false},
+    {"jobs", ALL, false, true, 0, false, false, false},
+    {"everything", ALL, false, false, 20, false, false, false},
+    {"crowded", ALL, true, true, 20, false, false, false},
+    {"volumes", ALL, false, false, 20, true, false, false},
+    {"stop-first", ALL, false, false, 10, false, true, false},
+    {"shared-volumes", ALL, false, false, 10, true, true, false},
+    {"adaptive", ALL, false, false, 0, false, false, true},
+    {"uploads", ALL, false, false, 0, true, false, true},
 };
 
 size_t sim_profile_count(void)
@@ -49,8 +52,8 @@ const char *sim_profile_name(size_t profile)
 
 size_t sim_profile_by_seed(uint64_t seed)
 {
-    /* The last three profiles take half of the seeds of "everything", "nodes" and "programs". */
-    static const uint8_t PLACES[] = {0, 1, 2, 3, 4, 5, 6, 7, 9, 10, 2, 3, 4, 5, 8, 7};
+    /* The last five profiles each take half of the seeds of an earlier one. */
+    static const uint8_t PLACES[] = {0, 1, 11, 3, 4, 5, 6, 7, 9, 10, 2, 3, 4, 5, 8, 12};
     return PLACES[seed % COUNT_OF(PLACES)];
 }
 
@@ -94,6 +97,17 @@ static void describe_rollout(struct fleet_simulation *w, struct buf *to)
     MUST(buf_printf(to, "rollout.fail.restarts=%u;", with_probability(w, 30) ? 5U : 0U));
 }
 
+static void describe_adaptive_rollout(struct fleet_simulation *w, struct release_spec *spec,
+                                      struct buf *to)
+{
+    spec->is_adaptive = true;
+    spec->promotes_idle = with_probability(w, 70);
+    spec->step_ms = 20000;
+    spec->reports_page = spec->flaw == FLAW_HANG && with_probability(w, 70);
+    MUST(buf_printf(to, "adaptive_rollout=true;rollout.watch=10s;rollout.low_traffic=%s;",
+                    spec->promotes_idle ? "promote" : "wait"));
+}
+
 static void describe_service(struct fleet_simulation *w, const struct sim_service *app,
                              struct release_spec *spec, struct buf *to)
 {
@@ -101,7 +115,11 @@ static void describe_service(struct fleet_simulation *w, const struct sim_servic
     spec->is_portless = spec->flaw != FLAW_SMOKE && with_probability(w, 10);
     spec->lease_ms = (clk_ms)random_between(w, 2, 25) * 1000;
     const bool has_order = w->profile->has_orders && !spec->is_exclusive && with_probability(w, 80);
-    const bool is_single = !has_order && (spec->is_exclusive || spec->volumes != 0);
+    const bool shares =
+        w->profile->is_adaptive && spec->volumes % 2 == 1 && with_probability(w, 70);
+    const bool is_single =
+        !has_order && (spec->is_exclusive || (spec->volumes & (shares ? ~1U : ~0U)) != 0);
+    MUST(buf_printf(to, "%s", shares ? "shareable_volumes=a;" : ""));
     spec->is_single = is_single;
     spec->stops_first = has_order && with_probability(w, 70);
     if (has_order) {
@@ -115,7 +133,11 @@ static void describe_service(struct fleet_simulation *w, const struct sim_servic
     if (!spec->is_portless && (spec->flaw == FLAW_SMOKE || with_probability(w, 25))) {
         MUST(buf_printf(to, "test.smoke=x;"));
     }
-    describe_rollout(w, to);
+    if (w->profile->is_adaptive && with_probability(w, 80)) {
+        describe_adaptive_rollout(w, spec, to);
+    } else {
+        describe_rollout(w, to);
+    }
 }
 
 static uint32_t new_spec(struct fleet_simulation *w, struct sim_service *app)
@@ -281,6 +303,7 @@ void inject_random_event(struct fleet_simulation *w)
         app->verdict = with_probability(w, 60)
                            ? ROLLOUT_PASS
                            : (enum rollout_canary_verdict)random_between(w, 0, 1);
+        app->is_clear = app->load % 3 != 0;
         mark_dirty(w, app);
     } else if (fault == FAULT_LEADER) {
         change_leader(w);
@@ -312,6 +335,7 @@ void set_up_simulation(struct fleet_simulation *w)
         app->is_exclusive = with_probability(w, w->profile->exclusive_percent);
         app->load = random_between(w, 0, 5);
         app->verdict = ROLLOUT_PASS;
+        app->is_clear = app->load % 3 != 0;
         deploy(w, app);
     }
 }

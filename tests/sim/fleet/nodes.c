@@ -22,6 +22,7 @@ static void set_instance_state(struct fleet_simulation *w, struct sim_instance *
 {
     p->is.state = state;
     p->is.routed = false;
+    p->is.text = bytes_of(NULL, 0);
     p->runs = state == FLEET_STARTING || state == FLEET_READY || state == FLEET_UNREADY ||
               (state == FLEET_STOPPING && p->runs);
     p->next_ms = for_ms == NEVER ? NEVER : w->now_ms + for_ms;
@@ -91,8 +92,11 @@ static void finish_start(struct fleet_simulation *w, struct sim_instance *p)
         end_process(w, p, FLEET_EXITED, flaw == FLAW_COMMAND);
     } else if (flaw == fatal[p->row.role] || p->row.role != FLEET_SERVER) {
         end_process(w, p, FLEET_EXITED, flaw == fatal[p->row.role]);
-    } else if (flaw == FLAW_HANG) {
+    } else if (flaw == FLAW_HANG && !p->spec->reports_page) {
         p->next_ms = NEVER;
+    } else if (flaw == FLAW_HANG) {
+        set_instance_state(w, p, FLEET_STARTING, NEVER);
+        p->is.text = BYTES_LITERAL(FLEET_NOT_VERIFIED "status 500");
     } else {
         set_instance_state(w, p, FLEET_READY,
                            flaw == FLAW_LATE ? random_between(w, 100, 30000) : NEVER);
@@ -243,7 +247,8 @@ void host_sync(struct fleet_simulation *w, struct sim_node *host)
             *p = w->procs[--w->proc_count];
         } else if (p->has_row && !host->is_proposing &&
                    (p->is.state != p->reported.state || p->is.routed != p->reported.routed ||
-                    p->is.restarts != p->reported.restarts)) {
+                    p->is.restarts != p->reported.restarts ||
+                    p->is.text.len != p->reported.text.len)) {
             if (command == NULL) {
                 command = propose(w, FLEET_CMD_REPORT);
                 command->host = host;

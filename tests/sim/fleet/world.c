@@ -82,7 +82,7 @@ struct pending_command *propose(struct fleet_simulation *w, uint16_t kind)
         command++;
         CHECK(command < w->commands + COMMANDS);
     }
-    *command = (struct pending_command){kind, w->now_ms + random_delay(w), command->body, NULL, 0};
+    *command = (struct pending_command){kind, w->now_ms + random_delay(w), .body = command->body};
     buf_clear(&command->body);
     return command;
 }
@@ -104,6 +104,7 @@ static void record_deployment(struct fleet_simulation *w, struct sim_service *ap
     trace(w, "%.*s: stable %u candidate %u count %u, %u gets %u, waits for: %.*s",
           BYTES_PRINT(app->name), d->stable, d->candidate, d->count, d->weighted, d->share,
           BYTES_PRINT(d->waiting));
+    check_step(w, app, d);
     app->deployment = *d;
 }
 
@@ -146,6 +147,7 @@ static void apply_changed_row(struct fleet_simulation *w, struct fleet_row row)
 static void apply_command(struct fleet_simulation *w, struct pending_command *command)
 {
     struct apply_result result = {0};
+    w->evidence = command->evidence;
     clk_ms wall_ms = w->now_ms + w->ahead_ms;
     w->entry_ms = wall_ms > w->entry_ms ? wall_ms : w->entry_ms;
     w->applied_ms = w->now_ms;
@@ -254,6 +256,12 @@ static void get_advice(void *self, const struct rollout_analysis_input *subject,
         .count_reason = BYTES_LITERAL("the load"),
         .verdict = spec != NULL && spec->flaw == FLAW_ANSWERS ? ROLLOUT_FAIL : app->verdict,
     };
+    ret_advice->is_conclusive = ret_advice->verdict == ROLLOUT_PASS && app->is_clear;
+    ret_advice->is_unmeasured = ret_advice->is_gateway_idle =
+        ret_advice->verdict == ROLLOUT_TOO_FEW && app->is_clear;
+    w->evidence[app - w->apps] =
+        (struct step_evidence){ret_advice->is_conclusive, ret_advice->is_gateway_idle,
+                               w->now_ms + w->ahead_ms, w->led_ms + w->ahead_ms};
 }
 
 static void set_service_due(void *self, struct bytes name, clk_ms when_ms)
@@ -315,6 +323,7 @@ static bool evaluate_services(struct fleet_simulation *w)
     w->evaluated_ms = w->now_ms;
     w->coverage->evaluations++;
     struct pending_command *command = propose(w, FLEET_CMD_PLAN);
+    w->evidence = command->evidence;
     MUST(rollout_build_plan(&input, &command->body));
     command->leader = w->leader;
     w->is_planning = command->body.len > 0;
@@ -503,6 +512,8 @@ void sim_coverage_print(const struct sim_coverage *c, double took)
     sim_print_counter("release commands lost", c->commands_lost);
     sim_print_counter("moves", c->moves);
     sim_print_counter("moves that failed", c->moves_failed);
+    sim_print_counter("canary steps that ended early", c->early_steps);
+    sim_print_counter("releases that failed verify_route", c->unverified);
     sim_print_counter("runs by a schedule", c->scheduled);
     printf("\nreleases that were\n");
     for (size_t i = 0; i < FLEET_PHASES; i++) {

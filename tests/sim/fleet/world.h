@@ -49,6 +49,8 @@ struct sim_coverage {
     uint64_t commands_lost;
     uint64_t moves;
     uint64_t moves_failed;
+    uint64_t early_steps;
+    uint64_t unverified;
     uint64_t phases[FLEET_PHASES];
     uint64_t run_states[FLEET_RUN_STATES];
 };
@@ -73,6 +75,10 @@ struct release_spec {
     bool is_single;   /* exclusive, or the sole writer of its volumes */
     bool stops_first; /* by rollout.order */
     bool is_portless;
+    bool reports_page; /* with FLAW_HANG: its nodes report that it has failed verify_route */
+    bool is_adaptive;
+    bool promotes_idle; /* rollout.low_traffic is promote */
+    clk_ms step_ms;     /* the time of each canary step, if it is adaptive */
     bool has_command;
     bool has_migrated; /* its release command has succeeded */
     bool is_spread_by_zone;
@@ -92,6 +98,7 @@ struct sim_service {
     bool is_exclusive; /* mostly */
     uint32_t load;
     enum rollout_canary_verdict verdict;
+    bool is_clear; /* a pass is conclusive, and too few requests are none at all */
     bool is_dirty;
     clk_ms due_ms; /* of the leader's clock; 0: never */
     /* As the rows are: */
@@ -140,12 +147,21 @@ struct sim_node {
     clk_ms sync_ms; /* when it next reads the rows */
 };
 
+/* What a leader knew of a service's candidate when it made a plan. The times are by its clock. */
+struct step_evidence {
+    bool is_conclusive;
+    bool is_idle;
+    clk_ms now_ms;
+    clk_ms led_ms;
+};
+
 struct pending_command {
     uint16_t kind; /* 0: free */
     clk_ms at_ms;
     struct buf body;
     struct sim_node *host; /* who waits for it */
     uint64_t leader;       /* of a plan */
+    struct step_evidence evidence[APPS];
 };
 
 struct fault_profile {
@@ -155,7 +171,8 @@ struct fault_profile {
     bool has_jobs;
     uint32_t exclusive_percent;
     bool has_volumes;
-    bool has_orders; /* releases set rollout.order */
+    bool has_orders;  /* releases set rollout.order */
+    bool is_adaptive; /* most releases have the keys that `flotilla init` writes */
 };
 
 struct fleet_simulation {
@@ -187,6 +204,7 @@ struct fleet_simulation {
     clk_ms evaluated_ms;
     uint32_t idle_evaluations;
     bool is_planning;
+    struct step_evidence *evidence; /* of the plan that is being made or applied */
 
     struct sim_node hosts[HOSTS];
     struct fleet_volume volumes[VOLUMES]; /* as the rows are */
@@ -248,6 +266,9 @@ void check_start(struct fleet_simulation *w, const struct sim_instance *proc);
 void check_desired_state(struct fleet_simulation *w, const struct sim_instance *p,
                          const struct fleet_instance *row);
 void check_move(struct fleet_simulation *w, const struct sim_instance *placed);
+/* Before the row is the service's. */
+void check_step(struct fleet_simulation *w, const struct sim_service *app,
+                const struct fleet_rollout_state *next);
 /* `volume` is all zeros if the row was deleted. */
 void check_volume(struct fleet_simulation *w, uint32_t place, const struct fleet_volume *volume);
 void check_release(struct fleet_simulation *w, struct sim_service *app,
