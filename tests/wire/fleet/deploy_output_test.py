@@ -61,8 +61,10 @@ def a_failure_names_its_error_without_colours() -> None:
 
 
 def an_instance_that_never_listens_shows_its_output_too() -> None:
-    out = deploy("silent", 1, run="echo waiting for db; exec sleep 600", health={"start": "2s"})
-    check(out.count("| waiting for db") == 1 and "health.start" in out, out)
+    """On a slow machine, the process starts again before the release fails. It then prints another number."""
+    out = deploy("silent", 1, run="echo waiting for db $$; exec sleep 600", health={"start": "2s"})
+    quoted = re.findall(r"\| waiting for db \d+", out)
+    check(0 < len(quoted) == len(set(quoted)) and "health.start" in out, out)
 
 
 def a_canary_shows_its_time_and_what_it_waits_for() -> None:
