@@ -267,7 +267,7 @@ void check_desired_state(struct fleet_simulation *w, const struct sim_instance *
 
 /* ---- releases and runs ----------------------------------------------------------------------- */
 
-/* A step of an adaptive release ends early only on evidence that one leader has seen for a while. */
+/* An adaptive step ends early only on evidence that one leader has seen for a while. */
 void check_step(struct fleet_simulation *w, const struct sim_service *app,
                 const struct fleet_rollout_state *next)
 {

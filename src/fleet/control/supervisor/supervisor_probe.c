@@ -5,7 +5,7 @@
  * these probes start immediately.
  *
  * With verify_route, the first instances of a release are ready only after one more request, for
- * the page of their route. An instance with `protocol: h2` must answer a PING instead (ADR 0180). */
+ * the page of their route. With `protocol: h2`, they must answer a PING instead (ADR 0180). */
 #include "http1/http1_trace.h"
 #include "ingest/ingest_service.h"
 #include "lifecycle/lifecycle_worker.h"
@@ -337,7 +337,8 @@ static void on_grpc_health_result(void *self, enum registry_status status, struc
     finish_probe_request(request, status == REGISTRY_PASSING);
 }
 
-/* Runs one gRPC health check, or the PING of verify_route. A check without an interval starts at once. */
+/* Runs one gRPC health check, or the PING of verify_route. A check without an interval starts at
+ * once. */
 static void start_grpc_health_check(struct probe_request *request,
                                     const struct manifest_probe *given)
 {

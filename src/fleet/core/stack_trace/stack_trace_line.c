@@ -301,10 +301,10 @@ bool stack_trace_next_headline(struct bytes entry, struct bytes *rest, struct by
 
 static bool reports_failure(struct bytes line)
 {
-    static const char *const WORDS[] = {"error",  "fatal",  "fail",      "cannot",
+    static const char *const SIGNS[] = {"error",  "fatal",  "fail",      "cannot",
                                         "unable", "denied", "not found", "refused"};
-    for (size_t i = 0; i < COUNT_OF(WORDS); i++) {
-        const struct bytes word = bytes_of_str(WORDS[i]);
+    for (size_t i = 0; i < COUNT_OF(SIGNS); i++) {
+        const struct bytes word = bytes_of_str(SIGNS[i]);
         for (size_t at = 0; at + word.len <= line.len; at++) {
             if (bytes_eq_nocase(bytes_of(line.data + at, word.len), word)) {
                 return true;
