@@ -119,13 +119,13 @@ def an_adaptive_deploy_returns_when_monitoring_begins() -> None:
 
 
 def a_missing_runtime_is_reported_before_the_upload() -> None:
-    """The node's PATH has Java 11 first."""
+    """The node's PATH has Java 11 first, and a Node.js that loads its library as Debian's does."""
     project = node.home / "java"
     for name, text in {".flotilla/java.sh": "", "target/app.jar": "org/springframework/boot/loader"}.items():
         (project / name).parent.mkdir(parents=True)
         (project / name).write_text(text)
     out = deploy("java", 1, {}, dir="java", prepare=f'echo "[$FLOTILLA_RUNTIMES]" && cd java && JAVA_HOME=/absent sh {TEMPLATES}/prepare.sh target classes')
-    check("[java=11 " in out and "needs Java 17, which a node lacks" in out and "packed" not in out, out)
+    check("[java=11 node=18 " in out and "needs Java 17, which a node lacks" in out and "packed" not in out, out)
     out = deploy("python", 1, {}, dir="java", prepare=f"cd java && FLOTILLA_RUNTIMES=python=none {sys.executable} {TEMPLATES}/prepare.py 3.11")
     check("A node has no python3" in out and "packed" not in out, out)
 
@@ -192,6 +192,8 @@ if __name__ == "__main__":
         java = node.home / "jdk/bin/java"
         java.parent.mkdir(parents=True)
         java.touch(0o755)
+        java.with_name("node").touch(0o755)
+        java.with_name("node").write_bytes(b"\0libnode.so.108\0")
         (node.home / "jdk/release").write_text('JAVA_VERSION="11.0.2"\n')
         os.environ["PATH"] = f"{java.parent}:{os.environ['PATH']}"
         node.start("--public")

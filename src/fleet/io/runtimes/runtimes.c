@@ -10,7 +10,7 @@
 #include <unistd.h>
 
 enum {
-    VERSION_FILE_MAX = 64 * 1024,
+    VERSION_FILE_MAX = 256 * 1024,
     VERSION_MAX = 16
 };
 
@@ -46,6 +46,32 @@ static bool find_program(const char *program, char dest[PATH_MAX])
     return false;
 }
 
+/* Debian's Node.js has no header files. Its small program loads libnode.so.N, where N is the ABI
+ * version that doc/abi_version_registry.json of Node.js assigns to each major version. */
+static const char *find_shared_node_version(const char *program)
+{
+    static const struct {
+        const char *library;
+        const char *version;
+    } LIBRARIES[] = {{"libnode.so.72", "12"},  {"libnode.so.108", "18"}, {"libnode.so.109", "18"},
+                     {"libnode.so.115", "20"}, {"libnode.so.127", "22"}, {"libnode.so.137", "24"}};
+
+    const char *version = "unknown";
+    char path[PATH_MAX];
+    struct buf file;
+    buf_init(&file, VERSION_FILE_MAX);
+    if (find_program(program, path) && file_read(path, &file, &(struct err_note){{0}}) == ERR_OK) {
+        for (size_t i = 0; i < COUNT_OF(LIBRARIES) && file.len > 0; i++) {
+            const char *name = LIBRARIES[i].library;
+            if (memmem(file.data, file.len, name, strlen(name) + 1) != NULL) {
+                version = LIBRARIES[i].version;
+            }
+        }
+    }
+    buf_done(&file);
+    return version;
+}
+
 static void find_version(const struct runtime *runtime, char dest[VERSION_MAX])
 {
     char path[PATH_MAX + NAME_MAX];
@@ -71,7 +97,7 @@ static void find_version(const struct runtime *runtime, char dest[VERSION_MAX])
     if (len > (runtime->file == NULL ? 1 : 0) && len < VERSION_MAX) {
         (void)snprintf(dest, VERSION_MAX, "%.*s", (int)len, text);
     } else {
-        (void)snprintf(dest, VERSION_MAX, "unknown");
+        (void)snprintf(dest, VERSION_MAX, "%s", find_shared_node_version(runtime->program));
     }
     buf_done(&file);
 }
