@@ -4,7 +4,7 @@ dir: {{upload}}
 gitignore: true
 # Add any other directory that your build writes.
 include: [{{include|list}}]
-ignore: [.env, '.env.*', .npmrc, node_modules/.cache]
+ignore: [.env, '.env.*', .npmrc, node_modules/.cache, .next/cache]
 private_tmp: true
 env:
   NODE_ENV: production

@@ -52,6 +52,11 @@
       set: {is_parent: 'yes', is_workspace: 'yes'}
       module: {dir: '{{dir}}{{file|dir}}', member_of: the workspace, build_dir: '{{dir}}', workspace: '{{dir}}'}
 
+    - file: nx.json
+      each_file: '{apps,apps/*,packages}/*/project.json'
+      set: {is_parent: 'yes', is_workspace: 'yes'}
+      module: {dir: '{{dir}}{{file|dir}}', member_of: the workspace, build_dir: '{{dir}}', workspace: '{{dir}}'}
+
     - when: {pyproject: '^\[tool\.uv\.workspace]\n([^[].*\n)*members *= *\[(([^]]|\n)*)'}
       set: {uv_members: '{{2}}'}
       each: {uv_members: '["'']([A-Za-z0-9_*][A-Za-z0-9_./*-]*)["'']'}
@@ -115,6 +120,8 @@
     - file: '{requirements.txt,pyproject.toml,Pipfile,main.py,app.py,server.py}'
       set: {language: python}
     - file: package.json
+      set: {language: node}
+    - when: workspace
       set: {language: node}
     - when: {procfile: '^[A-Za-z0-9_-]+[[:blank:]]*:.'}
       set: {language: other, description: a Procfile, template: plain.yaml}

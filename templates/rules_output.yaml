@@ -46,6 +46,8 @@
         - set: {project.body: '{{text}}', project.name: '{{name}}'}
     - each: {support: '(.+)'}
       add: {project.files: ['{{support_dir}}.flotilla/{{1}}', '{{support_dir}}.flotilla/.gitignore'], project.support_dirs: '{{support_dir}}.flotilla/'}
+    - when: {build: '\.flotilla/node\.sh'}
+      add: {project.files: [.flotilla/node.sh, .flotilla/prepare.cjs, .flotilla/.gitignore], project.support_dirs: .flotilla/}
     - when: uses_dockerfile
       add: {project.files: '{{context_dir}}.dockerignore'}
 

@@ -25,6 +25,7 @@ rows = {
   'wire_image': {'tags': ['released'], 'timeout': 1200},
   'wire_init_go': {},
   'wire_init_java': {},
+  'wire_init_node': {},
   'wire_isolated_project': {},
   'wire_isolation': {'tags': ['released'], 'timeout': 600},
   'wire_lockout': {},

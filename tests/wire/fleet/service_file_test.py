@@ -158,13 +158,13 @@ def init_finds_the_application_and_its_build() -> None:
         check(initialized({file: text})["env"]["ASGI_APPLICATION"] == application, file)
     for files, command in [({"go.mod": "", "a.go": "", "cmd/migrate/a.go": "func main() {}", "cmd/shop/a.go": "func main() {}"},
                             "go run .flotilla/prepare.go ./cmd/shop"),
-                           ({"package.json": START, "yarn.lock": ""}, "YARN_NODE_LINKER=node-modules yarn install --frozen-lockfile"),
+                           ({"package.json": START, "yarn.lock": ""}, "YARN_IGNORE_ENGINES=true yarn install --frozen-lockfile"),
                            ({"package.json": START, "package-lock.json": ""}, "npm ci "),
                            ({**SPRING, "mvnw": ""}, "sh mvnw "), ({"build.gradle": "id 'org.springframework.boot'"}, "gradle "),
                            ({"package.json": START, "pnpm-lock.yaml": ""}, "npx --yes --package pnpm@10 pnpm install --frozen-lockfile")]:
         check(initialized(files, PATH=directory_with_program("yarn"))["prepare"][0].startswith(command), command)
     compiled = initialized({"package.json": '{"scripts": {"build": "tsc", "start": "node dist/a.js"}, "dependencies": {"express": "5"}}'})
-    check(compiled["gitignore"] and compiled["include"] == [".flotilla", "node_modules", "dist"] and "npm run build" in compiled["prepare"], compiled)
+    check(compiled["gitignore"] and compiled["include"] == [".flotilla", "node_modules", "dist", "build", "public"] and "npm run build" in compiled["prepare"], compiled)
 
 
 def init_keeps_actuator_off_the_route() -> None:
