@@ -19,6 +19,9 @@ env:
   SECRET_KEY: secret:{{secret}}
   # The hosts of "route", separated by commas.
   ALLOWED_HOSTS: '{{allowed_hosts}}'
-{{?uploads}}  # Anyone can read the files at MEDIA_URL, unless urls.py has a view for them. Remove this if they are private.
+  ASGI_APPLICATION: {{application|yaml}}
+{{?uploads}}  # Anyone can read the files at MEDIA_URL, unless urls.py has a view below it. Remove this if they are private.
 {{?uploads}}  SERVE_MEDIA: '1'
+{{?derived}}  # A value that starts with "from:" is taken from that variable.
+  {{*derived}}
   {{*env}}

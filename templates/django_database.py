@@ -15,6 +15,9 @@ if os.environ.get("DATABASE_URL", "").startswith(("postgres", "mysql")):
         own = {"ENGINE": f"django.db.backends.{engine}", "ATOMIC_REQUESTS": own.get("ATOMIC_REQUESTS", False)}
     DATABASES["default"] = {**own, "HOST": url.hostname, "PORT": url.port or "", "NAME": url.path[1:],
                             "USER": urllib.parse.unquote(url.username or ""), "PASSWORD": urllib.parse.unquote(url.password or "")}
+    # The address of a service in "needs" is local, and has no TLS. Settings for Heroku require it.
+    if (url.hostname or "").startswith("127."):
+        DATABASES["default"]["OPTIONS"] = {key: value for key, value in own.get("OPTIONS", {}).items() if key != "sslmode"}
     if engine == "mysql" and not importlib.util.find_spec("MySQLdb"):
         pymysql = importlib.import_module("pymysql")
         vars(pymysql)["version_info"] = (2, 2, 7, "final", 0)  # Django checks for a version of mysqlclient.

@@ -8,7 +8,11 @@ import os
 
 from uvicorn.importer import import_from_string
 
-project = import_from_string(os.environ["ASGI_APPLICATION"])
+if "DJANGO_SETTINGS_MODULE" in os.environ:
+    import_from_string("django:setup")()  # The routing of Channels imports models.
+project = import_from_string(os.environ["ASGI_APPLICATION"].removesuffix("()"))
+if os.environ["ASGI_APPLICATION"].endswith("()"):
+    project = project()
 
 
 async def app(scope, receive, send):

@@ -1,8 +1,11 @@
 """Production settings for Django. They extend the project's own settings, and apply only to deployed instances."""
 
 import importlib
+import logging
 import os
 import pathlib
+import re
+import types
 
 project = importlib.import_module(os.environ["PROJECT_SETTINGS_MODULE"])
 globals().update({name: value for name, value in vars(project).items() if name.isupper()})
@@ -24,6 +27,7 @@ USE_X_FORWARDED_HOST = True
 STATIC_URL = getattr(project, "STATIC_URL", None) or "static/"
 STATIC_ROOT = pathlib.Path(os.environ["STATE_DIRECTORY"], "static")
 STATIC_ROOT.mkdir(exist_ok=True)
+COMPRESS_ROOT = STATIC_ROOT
 INSTALLED_APPS = list(getattr(project, "INSTALLED_APPS", []))
 if not any(app.startswith("django.contrib.staticfiles") for app in INSTALLED_APPS):
     INSTALLED_APPS.append("django.contrib.staticfiles")
@@ -41,9 +45,8 @@ if volume.exists():
     if root in pathlib.Path(getattr(project, "MEDIA_ROOT", ""), "file").resolve().parents:
         MEDIA_ROOT = volume / "media"
 
-# Without DEBUG, Django does not serve uploads. Those that are part of the project stay in its own MEDIA_ROOT.
-if os.environ.get("SERVE_MEDIA") == "1" and getattr(project, "MEDIA_ROOT", ""):
-    media_roots = [pathlib.Path(globals()["MEDIA_ROOT"]).resolve(), pathlib.Path(project.MEDIA_ROOT).resolve()]
+# Without DEBUG, Django does not serve uploads. A project without a MEDIA_URL of its own does not publish them.
+if os.environ.get("SERVE_MEDIA") == "1" and getattr(project, "MEDIA_ROOT", "") and (getattr(project, "MEDIA_URL", "") or "").strip("/"):
     MIDDLEWARE.append(f"{__name__}.media_middleware")
 
 # Without DEBUG, Django would report errors only by email.
@@ -52,6 +55,13 @@ if not getattr(project, "LOGGING", None):
                "formatters": {"plain": {"format": "%(levelname)s %(name)s %(message)s"}},
                "handlers": {"console": {"class": "logging.StreamHandler", "formatter": "plain"}},
                "root": {"handlers": ["console"], "level": "WARNING"}}
+
+# Log files cannot be written in the project's directory. The cluster collects the output instead.
+for handler in globals()["LOGGING"].get("handlers", {}).values():
+    if "filename" in handler and not os.access(os.path.dirname(os.path.abspath(handler["filename"])), os.W_OK):
+        kept = {key: handler[key] for key in ("level", "formatter", "filters") if key in handler}
+        handler.clear()
+        handler.update({"class": "logging.StreamHandler", **kept})
 
 
 def gateway_middleware(get_response):
@@ -69,28 +79,56 @@ def gateway_middleware(get_response):
     return middleware
 
 
+def list_routes(patterns, start=""):
+    """Yields the whole route of each view, without the syntax of regular expressions at its start and without a language."""
+    for entry in patterns:
+        route = start + ("" if hasattr(entry.pattern, "language_prefix") else re.sub(r"\\A|[\\^()]|\?P<\w+>|\?:", "", str(entry.pattern)))
+        yield from list_routes(entry.url_patterns, route) if hasattr(entry, "url_patterns") else [route.lstrip("/")]
+
+
+def find_upload(name):
+    """Returns the directory that has this public file. Files that are part of the project stay in its own MEDIA_ROOT."""
+    own_root = pathlib.Path(project.MEDIA_ROOT).resolve()
+    private = [pathlib.Path(value).resolve() for key, value in vars(project).items()
+               if re.fullmatch(r".*(PRIVATE|PROTECTED|SENDFILE).*_(ROOT|DIR)", key) and value and isinstance(value, (str, pathlib.Path))]
+    private += [own_root / "documents"] if "wagtail.documents" in INSTALLED_APPS else []
+    if any(part[:1] in ("", ".") for part in name.split("/")) or any(path in (own_root / name).parents for path in private):
+        return None
+    directories = [pathlib.Path(globals()["MEDIA_ROOT"]).resolve(), own_root]
+    return next((path for path in directories if not root.is_relative_to(path) and os.path.isfile(path / name)), None)
+
+
 def media_middleware(get_response):
-    """Serves the files at MEDIA_URL, unless the project has a view for them, which may check permissions."""
+    """Serves the files at MEDIA_URL. A project with any view below MEDIA_URL may check permissions there, so it gets no files served."""
     from django.conf import settings
-    from django.urls import is_valid_path
+    from django.urls import is_valid_path, re_path
     from django.views.static import serve
 
-    def has_own_view(path, name):
-        own, catch_all = is_valid_path(path), is_valid_path(f"/flotilla-unknown/{name}")
-        return own and not (catch_all and catch_all.route == own.route)
+    prefix = project.MEDIA_URL.strip("/")
+    # The files are served by a view, so that middleware such as LoginRequiredMiddleware applies to them.
+    urls = types.ModuleType("media_urls")
+    vars(urls).update(vars(importlib.import_module(settings.ROOT_URLCONF)))
+    own_routes = [route for route in list_routes(urls.urlpatterns) if re.match(rf"(.*\|)?{re.escape(prefix)}(?![\w-])", route)]
+    if own_routes:
+        logging.getLogger(__name__).warning("The project has the route %s below MEDIA_URL, so only its views serve uploads.", own_routes[0])
+    urls.urlpatterns = [re_path(rf"^{re.escape(prefix)}/([\s\S]+)", lambda request, name: serve(request, name, find_upload(name))), *urls.urlpatterns]
+
+    def has_own_view(name):
+        own, catch_all = is_valid_path(f"/{prefix}/{name}"), is_valid_path(f"/flotilla-unknown/{name}")
+        return own_routes or (own and not (catch_all and catch_all.route == own.route))
 
     def middleware(request):
-        name = request.path.removeprefix(settings.MEDIA_URL)
-        is_media = settings.MEDIA_URL != "/" and name != request.path and request.method in ("GET", "HEAD")
-        is_private = any(part[:1] in ("", ".") for part in name.split("/")) or (
-            name.startswith("documents/") and "wagtail.documents" in INSTALLED_APPS)
-        if is_media and not is_private and not has_own_view(request.path_info, name):
-            for directory in media_roots:
-                if not root.is_relative_to(directory) and os.path.isfile(directory / name):
-                    response = serve(request, name, directory)
-                    if response.get("Content-Type") != "application/pdf":
-                        response["Content-Security-Policy"] = "sandbox"  # An uploaded page must not run scripts.
-                    return response
-        return get_response(request)
+        name = request.path_info.removeprefix(f"/{prefix}/")
+        if name == request.path_info:
+            return get_response(request)
+        if request.method in ("GET", "HEAD") and not hasattr(request, "urlconf") and not has_own_view(name) and find_upload(name):
+            request.urlconf = urls
+        response = get_response(request)
+        # An uploaded page or image must not run scripts as this site. Browsers show no PDF in a sandbox.
+        if response.streaming:
+            response["X-Content-Type-Options"] = "nosniff"
+            if response.get("Content-Type") != "application/pdf":
+                response["Content-Security-Policy"] = "sandbox"
+        return response
 
     return middleware

@@ -1,7 +1,7 @@
 """Collects the project's packages in .flotilla/build, so that the nodes need no package registry. Run by flotilla deploy.
 
-There is one set of packages for each Python version and architecture. If the project cannot run on one of the versions,
-the release also gets an interpreter of its own. The work is done by uv, because pip can only resolve dependencies for
+There is one set of packages for each Python version and architecture. If the project cannot run on the nodes' version,
+the release gets an interpreter of its own instead. The work is done by uv, because pip can only resolve dependencies for
 the Python version that runs it.
 """
 
@@ -16,12 +16,14 @@ import re
 import shutil
 import subprocess
 import sys
-import sysconfig
 
 BUILD = pathlib.Path(".flotilla/build")
 VENDOR = BUILD / "vendor"
 CACHE = pathlib.Path(os.environ.get("XDG_CACHE_HOME") or pathlib.Path.home() / ".cache") / "flotilla"
 LOCAL_VERSION, LOCAL_MACHINE = "%d.%d" % sys.version_info[:2], os.uname().machine
+SPARE_SET_BYTES_MAX = 150 << 20  # Larger projects get packages only for the Python versions that the nodes have now.
+# These come from "pip freeze" on Windows or Ubuntu, and cannot be installed.
+FOREIGN_PACKAGES = ["pywin32", "pypiwin32", "pywinpty", "windows-curses", "twisted-iocpsupport", "pkg[-_]resources"]
 
 
 def run(*command: object) -> subprocess.CompletedProcess[str]:
@@ -48,13 +50,37 @@ def find_uv() -> str:
     return uv
 
 
-def read_pyproject() -> str:
-    return pathlib.Path("pyproject.toml").read_text("utf-8") if os.path.exists("pyproject.toml") else ""
+def read(path: str | pathlib.Path) -> str:
+    """Returns no text for a missing file. PowerShell saves the output of "pip freeze" as UTF-16."""
+    data = pathlib.Path(path).read_bytes() if os.path.isfile(path) else b""
+    encoding = "utf-16" if data[:2] in (b"\xff\xfe", b"\xfe\xff") else "utf-8-sig"
+    return "".join(f"{line}\n" for line in data.decode(encoding, "replace").splitlines())
 
 
-def oldest_minor_version() -> int:
-    required = re.search(r"""^(?:requires-)?python\s*=\s*["'](?:[>~=]=|[~^])\s*3\.(\d+)""", read_pyproject(), re.M)
-    return int(required[1]) if required else 0
+def section(text: str, name: str) -> str:
+    found = re.search(rf"^\[{re.escape(name)}].*\n((?:(?!\[).*\n)*)", text, re.M)
+    return found[1] if found else ""
+
+
+def minor(version: str) -> int:
+    return int(version.split(".")[1])
+
+
+def oldest_version() -> str:
+    required = re.search(r"""^(?:requires-)?python\s*=\s*["'](?:<[^,"']*,\s*)?(?:[>~=]=|[~^])?\s*(3\.\d+)""", read("pyproject.toml"), re.M)
+    return required[1] if required else "3.0"
+
+
+def pinned_version() -> str:
+    """Returns the version that the project is developed with, or else the oldest one that it allows."""
+    here = pathlib.Path.cwd()
+    for directory in [here, *here.parents]:
+        text = read(directory / ".python-version") + read(directory / "runtime.txt") + section(read(directory / "Pipfile"), "requires")
+        if pin := re.search(r"""^(?:c?python[-@]|python_\w*version\s*=\s*["'])?(3\.\d+)""", text, re.M):
+            return max(pin[1], oldest_version(), key=minor)
+        if (directory / ".git").exists() or (directory / "flotilla.yaml").exists():
+            break
+    return oldest_version()
 
 
 def imported_packages() -> str:
@@ -87,42 +113,94 @@ def find_uv_lock() -> pathlib.Path | None:
     return None
 
 
-def find_requirements(uv: str) -> pathlib.Path:
+def read_requirements(path: pathlib.Path) -> str:
+    """Returns the text of a requirements file, with that of the files that it includes."""
+    if not path.is_file():
+        sys.exit(f"The requirements file {path} does not exist.")
+    text = re.sub(r"^(?:-c|--constraint)[ =]*([^\s:]+)(?!\S)", lambda line: f"-c {(path.parent / line[1]).resolve().as_uri()}", read(path), flags=re.M)
+    return re.sub(r"^(?:-r|--requirement)[ =]*([^\s:]+)(?!\S)", lambda line: read_requirements(path.parent / line[1]), text, flags=re.M)
+
+
+def export(*command: object) -> str:
+    output_of(*command, "--without-hashes", "--output", BUILD / "requirements.txt")
+    return read(BUILD / "requirements.txt")
+
+
+def find_requirements(uv: str) -> str:
+    """Returns the production packages in the format of requirements.txt. A lock file comes before all other files."""
+    pyproject = read("pyproject.toml")
+    files = [path for pattern in ("requirements.lock", "requirements/prod*.txt", "requirements[-_.]prod*.txt", "requirements.txt",
+                                  "requirements/base.txt", "requirements/common.txt") for path in sorted(pathlib.Path().glob(pattern))]
     if lock := find_uv_lock():
         text = output_of(uv, "export", "--frozen", "--no-dev", "--no-emit-project", "--no-editable", "--no-header")
         # The paths of a workspace's other members start at the lock file.
-        text = re.sub(r"^\.[^\s;]*", lambda path: (lock.parent / path[0]).resolve().as_uri(), text, flags=re.M)
-    elif os.path.exists("poetry.lock") or (not os.path.exists("requirements.txt") and "[tool.poetry.dependencies]" in read_pyproject()):
-        output_of(uv, "tool", "run", "--with", "poetry-plugin-export", "poetry", "export", "--without-hashes",
-                  "--output", BUILD / "requirements.txt")
-        return BUILD / "requirements.txt"
-    elif os.path.exists("Pipfile.lock"):
-        text = output_of(uv, "tool", "run", "pipenv", "requirements")
-    elif os.path.exists("requirements.txt"):
-        return pathlib.Path("requirements.txt")
-    elif re.search(r"^dependencies\s*=", read_pyproject(), re.M):
-        return pathlib.Path("pyproject.toml")
-    elif sys.prefix != sys.base_prefix:
+        return re.sub(r"^\.[^\s;]*", lambda path: (lock.parent / path[0]).resolve().as_uri(), text, flags=re.M)
+    if os.path.exists("poetry.lock") or (not files and "[tool.poetry.dependencies]" in pyproject):
+        return export(uv, "tool", "run", "--with", "poetry-plugin-export", "poetry", "export")
+    if os.path.exists("pdm.lock"):
+        return export(uv, "tool", "run", "pdm", "export", "--prod")
+    if os.path.exists("Pipfile.lock"):
+        return output_of(uv, "tool", "run", "pipenv", "requirements")
+    if files:
+        # A file for production may list only what it adds to requirements.txt.
+        is_addition = files[0].match("requirements?prod*") and os.path.exists("requirements.txt")
+        return read_requirements(files[0]) + (read_requirements(pathlib.Path("requirements.txt")) if is_addition else "")
+    if packages := section(read("Pipfile"), "packages"):
+        entries = re.findall(r"""^["']?([\w.-]+)["']?\s*=(?:.*?extras\s*=\s*(\[.*?]))?""", packages, re.M)
+        versions = dict(re.findall(r"""^["']?([\w.-]+)["']?\s*=(?:.*version\s*=)?\s*["']([<>=~!][^"']*)""", packages, re.M))
+        return "".join(name + re.sub("[\"']", "", extras) + versions.get(name, "") + "\n" for name, extras in entries)
+    if re.search(r"^dependencies\s*=", pyproject, re.M) or "install_requires" in read("setup.py") + read("setup.cfg"):
+        source = "pyproject.toml" if section(pyproject, "project") else "setup.py" if os.path.exists("setup.py") else "setup.cfg"
+        return output_of(uv, "pip", "compile", "--quiet", "--universal", "--no-header", "--python", sys.executable, "--python-version",
+                         max(oldest_version(), "3.11", key=minor), source)
+    if sys.prefix != sys.base_prefix:
         print(f"There is no requirements.txt, so the packages of {sys.prefix} are used.")
         text = output_of(uv, "pip", "freeze", "--exclude-editable", "--python", sys.executable)
-        text = re.sub(r"^(pip|setuptools|wheel)==.*\n", "", text, flags=re.M)  # the environment's own tools, which pip freeze omits too
-    else:
-        print("There is no requirements.txt, so the installed packages that the project imports are used.")
-        text = imported_packages()
-    (BUILD / "requirements.txt").write_text(text)
-    return BUILD / "requirements.txt"
+        return re.sub(r"^(pip|setuptools|wheel)==.*\n", "", text, flags=re.M)  # the environment's own tools, which pip freeze omits too
+    print("There is no requirements.txt, so the installed packages that the project imports are used.")
+    return imported_packages()
 
 
-def install(uv: str, requirements: list[object], version: str, machine: str) -> str:
-    """Returns an error message, or an empty string."""
-    if int(version.split(".")[1]) < oldest_minor_version():
-        return f"pyproject.toml requires Python 3.{oldest_minor_version()}"
+def make_portable(text: str, omitted: list[str]) -> str:
+    """Returns requirements that need no file of this machine. PostgreSQL's drivers get the builds that include libpq."""
+    text = re.sub(r"^(-e|--editable)[ =]+", "", text.replace("\\\n", " "), flags=re.M)
+    text = re.sub(rf"^({'|'.join(FOREIGN_PACKAGES + omitted)})(?![\w.-]).*", "", text, flags=re.M | re.I)
+    text = re.sub(r"^psycopg2(?![\w.-])(.*?)(--hash.*)?$", r"psycopg2-binary\1", text, flags=re.M | re.I)
+    text = re.sub(r"^psycopg[-_]c(?![\w.-]).*", "", text, flags=re.M | re.I)
+    return re.sub(r"^psycopg(?![\w.-])(?:\[(.*?)])?", lambda line: f"psycopg[binary{',pool' * ('pool' in (line[1] or ''))}]", text, flags=re.M | re.I)
+
+
+def install(uv: str, extra: list[str], version: str, machine: str, python: object = sys.executable) -> str:
+    """Returns an error message, or an empty string. `python` builds the packages that have no wheel."""
+    if minor(version) < minor(oldest_version()):
+        return f"pyproject.toml requires Python {oldest_version()}."
     target = VENDOR / f"{version}-{machine}"
-    done = run(uv, "pip", "install", "--quiet", "--python", sys.executable, "--python-version", version,
-               "--python-platform", f"{machine}-manylinux_2_34", "--target", target, *requirements)
+    target.mkdir(exist_ok=True)
+    command = [uv, "pip", "install", "--quiet", "--python", python, "--python-version", version, "--python-platform",
+               f"{machine}-manylinux_2_34", "--target", target, "--requirements", BUILD / "requirements.txt", *extra]
+    done = first = run(*command)
+    # A file that pins every package is a lock file. It is obeyed even if one package asks for another version of the next.
+    if "No solution" in done.stderr and all("==" in line for line in re.findall(r"^\w.*", read(BUILD / "requirements.txt"), re.M)):
+        done = run(*command, "--overrides", BUILD / "requirements.txt")
+        if done.returncode == 0:
+            print(f"Warning: the pinned versions contradict each other, and are installed as they are.\n{first.stderr.strip()}")
     if done.returncode != 0:
-        shutil.rmtree(target, ignore_errors=True)
-    return done.stderr if done.returncode != 0 else ""
+        shutil.rmtree(target)
+    return (done.stderr.strip() or "uv failed.") if done.returncode != 0 else ""
+
+
+def describe_project() -> None:
+    """The project runs from its sources, but may look up its own version or start its own programs."""
+    pyproject = read("pyproject.toml")
+    fields, scripts = (dict(re.findall(r"""^([\w.-]+)\s*=\s*["']([\w.:+-]+)["']""", section(pyproject, f"project{part}") or
+                                       section(pyproject, f"tool.poetry{part}"), re.M)) for part in ("", ".scripts"))
+    name, version = re.sub(r"[.-]", "_", fields.get("name", "")), fields.get("version", "0")
+    for packages in VENDOR.glob("3.*"):
+        if name and not any(importlib.metadata.distributions(name=name, path=[str(packages)])):
+            info = packages / f"{name}-{version}.dist-info"
+            info.mkdir()
+            (info / "METADATA").write_text(f"Metadata-Version: 2.1\nName: {name}\nVersion: {version}\n")
+            (info / "entry_points.txt").write_text("[console_scripts]\n" + "".join(f"{key} = {value}\n" for key, value in scripts.items()))
 
 
 def write_programs() -> None:
@@ -148,66 +226,101 @@ def is_same_tree(one: pathlib.Path, other: pathlib.Path) -> bool:
 
 def link_duplicates() -> None:
     """Most packages are the same in all sets, and are uploaded once. A package with binaries finds its libraries by its real path."""
-    first, *others = sorted(VENDOR.iterdir())
+    first, *others = sorted(VENDOR.glob("3.*"))
     for package in [package for other in others for package in other.iterdir()]:
         if package.is_dir() and not any(package.rglob("*.so*")) and is_same_tree(package, first / package.name):
             shutil.rmtree(package)
             package.symlink_to(f"../{first.name}/{package.name}")
 
 
-def bundle_python(uv: str, version: str, machine: str) -> bool:
-    """Copies a portable build of Python into the release, or else this machine's own. uv verifies the download's checksum."""
+def find_python(uv: str, version: str, machine: str) -> pathlib.Path | None:
+    """Returns the prefix of a portable build of Python, or else of an installed one. uv verifies the download's checksum."""
     downloads = CACHE / "python"
-    done = run(uv, "python", "install", "--no-bin", "--install-dir", downloads, f"cpython-{version}-linux-{machine}-gnu")
-    portable = sorted(downloads.glob(f"cpython-{version}.*-linux-{machine}-gnu"))
-    if not portable:
-        print(f"{done.stderr}Warning: cannot download Python {version} for {machine}.")
-        if (version, machine) != (LOCAL_VERSION, LOCAL_MACHINE):
-            return False
-        print("This machine's Python is used instead. It runs only on nodes that have its system libraries.")
-    source, target = portable[-1] if portable else pathlib.Path(sys.base_prefix), VENDOR / f"python-{machine}"
-    shutil.copytree(source / f"lib/python{version}" if portable else sysconfig.get_path("stdlib"), target / f"lib/python{version}",
-                    ignore=shutil.ignore_patterns("site-packages", "test", "idlelib", "ensurepip", "config-*", "__pycache__"))
-    for library in source.glob(f"lib/libpython{version}.so.*"):
+    run(uv, "python", "install", "--no-bin", "--install-dir", downloads, f"cpython-{version}-linux-{machine}-gnu")
+    if portable := sorted(downloads.glob(f"cpython-{version}.*-linux-{machine}-gnu")):
+        return portable[-1]
+    python = sys.executable if version == LOCAL_VERSION else run(uv, "python", "find", "--no-project", "--system", version).stdout.strip()
+    if not python or machine != LOCAL_MACHINE:
+        print(f"Python {version} for {machine} cannot be downloaded, and is not installed on this machine.")
+        return None
+    print(f"Warning: Python {version} cannot be downloaded, so {python} is used. It runs only on nodes that have its system libraries.")
+    return pathlib.Path(output_of(python, "-I", "-c", "import sys; print(sys.base_prefix)").strip())
+
+
+def bundle_python(prefix: pathlib.Path, version: str, machine: str) -> None:
+    """Copies the interpreter into the release, with the libraries that it has in its own prefix."""
+    target, python = VENDOR / f"python-{machine}", prefix / f"bin/python{version}"
+    standard_library = next(prefix.glob(f"lib*/python{version}/os.py")).parent
+    shutil.copytree(standard_library, target / standard_library.relative_to(prefix), ignore_dangling_symlinks=True,
+                    ignore=shutil.ignore_patterns("site-packages", "test", "idlelib", "ensurepip", "config-*", "__pycache__", "_tkinter*"))
+    modules = [path for path in standard_library.glob("lib-dynload/*.so") if not path.name.startswith("_tkinter")]
+    loaded = {pathlib.Path(os.path.normpath(path)) for path in re.findall(r"=> (/\S+)", run("ldd", python, *modules).stdout)}
+    (target / "lib").mkdir(exist_ok=True)
+    for library in {*prefix.glob(f"lib*/libpython{version}.so.*"), *(path for path in loaded if prefix != pathlib.Path("/usr") and prefix in path.parents)}:
         shutil.copy(library, target / "lib")
     (target / "bin").mkdir()
-    shutil.copy(source / f"bin/python{version}", target / "bin/python3")
-    return True
+    shutil.copy(python, target / "bin/python3")
+
+
+def supply_python(uv: str, extra: list[str], versions: list[str], machine: str) -> bool:
+    """Adds the first of the versions that the packages can be installed for to the release."""
+    for version in dict.fromkeys(versions):
+        prefix = find_python(uv, version, machine) if minor(version) >= max(8, minor(oldest_version())) else None
+        if prefix is None:
+            continue
+        if error := install(uv, extra, version, machine, prefix / f"bin/python{version}" if machine == LOCAL_MACHINE else sys.executable):
+            print(f"The packages cannot be installed for Python {version}: {error}")
+            continue
+        bundle_python(prefix, version, machine)
+        print(f"The project needs another version than a node may have, so the release includes Python {version} for {machine}.")
+        return True
+    return False
+
+
+def collect(uv: str, extra: list[str], listed: list[str], on_nodes: list[str], machine: str) -> None:
+    needed, pinned = on_nodes or listed, pinned_version()
+    is_newer = minor(pinned) > min(map(minor, needed))
+    if is_newer and supply_python(uv, extra, [pinned], machine):
+        return
+    errors = {version: error for version in needed if (error := install(uv, extra, version, machine))}
+    if errors:
+        version, error = next(iter(errors.items()))
+        others = [*([] if is_newer else [pinned]), LOCAL_VERSION, *listed, "3.10", "3.9"]
+        if "not found in the package registry" in error:
+            sys.exit(f"{error}\nCannot install the project's packages. Correct the requirements, and deploy again.")
+        if supply_python(uv, extra, [other for other in others if other not in errors or other != LOCAL_VERSION], machine):
+            return
+        if on_nodes or len(errors) == len(needed):
+            sys.exit(f"{error}\nThe project cannot be installed for Python {version} on {machine}, and no other version can be included. "
+                     "Install the project's version of Python on this machine or on the nodes, and deploy again.")
+        print(f"{error}\nWarning: the release does not run on nodes with Python {', '.join(errors)}.")
+    usable = [version for version in needed if version not in errors]
+    if is_newer:
+        print(f"Warning: the project names Python {pinned}, but may run on Python {min(usable, key=minor)}.")
+    if sum(path.lstat().st_size for path in (VENDOR / f"{usable[0]}-{machine}").rglob("*")) <= SPARE_SET_BYTES_MAX:
+        usable += [version for version in listed if version not in needed and not install(uv, extra, version, machine)]
+    print(f"Collected the packages for Python {', '.join(sorted(usable))} on {machine}.")
 
 
 def main() -> None:
     parser = argparse.ArgumentParser()
     parser.add_argument("versions", nargs="+", help="the Python versions that the nodes may have")
     parser.add_argument("--with", dest="extra", nargs="*", default=[], help="packages to add to the project's own")
+    parser.add_argument("--without", nargs="*", default=[], help="packages of the project to leave out")
     options = parser.parse_args()
     on_nodes = re.findall(r"\bpython=(none|3\.\d+)", os.environ.get("FLOTILLA_RUNTIMES", ""))
     if "none" in on_nodes:
         sys.exit("A node has no python3, which starts the service. Install the package python3 on the nodes, and deploy again.")
-    options.versions = list(dict.fromkeys([*options.versions, *on_nodes]))
     enter_environment()
     shutil.rmtree(BUILD, ignore_errors=True)
     VENDOR.mkdir(parents=True)
     uv = find_uv()
-    requirements = ["--requirements", find_requirements(uv), *options.extra]
-    own, incomplete = f"3.{max(sys.version_info.minor, oldest_minor_version())}", []
+    (BUILD / "requirements.txt").write_text(make_portable(find_requirements(uv), options.without), "utf-8")
     for machine in os.environ.get("FLOTILLA_ARCHITECTURES", LOCAL_MACHINE).split():
-        errors = {version: install(uv, requirements, version, machine) for version in dict.fromkeys([own, *options.versions])}
-        usable = [version for version, error in errors.items() if not error]
-        if not usable:
-            sys.exit(f"{errors[own]}\nCannot install the project's packages for {machine}.")
-        print(f"Collected the packages for Python {', '.join(sorted(usable))} on {machine}.")
-        missing = [version for version in options.versions if errors[version]]
-        if missing:
-            incomplete.append((machine, usable[0], ", ".join(missing), errors[missing[0]].strip()))
+        collect(uv, options.extra, options.versions, on_nodes, machine)
+    describe_project()
     write_programs()
     link_duplicates()
-    for machine, version, missing, error in incomplete:
-        if bundle_python(uv, version, machine):
-            print(f"The project cannot be installed for Python {missing}, so the release includes Python {version}.")
-        elif set(on_nodes) & set(missing.split(", ")):
-            sys.exit(f"{error}\nThe release would not run on the nodes, which have Python {', '.join(on_nodes)}. Install Python {version} on them.")
-        else:
-            print(f"{error}\nWarning: the release does not run on nodes with Python {missing}.")
 
 
 if __name__ == "__main__":

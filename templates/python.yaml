@@ -5,9 +5,15 @@ dir: {{upload}}
 gitignore: true
 include: [{{include|list}}]
 ignore: [.env, '.env.*'{{ignore}}]
+{{?volume}}# The SQLite database. A volume ties the service to one node.
+volumes: ['{{volume}}:.flotilla/data']
 private_tmp: true
 env:
-  PYTHONPATH: .flotilla
+  PYTHONPATH: .flotilla{{sources}}
   PYTHONUNBUFFERED: '1'
+  FORWARDED_ALLOW_IPS: '*'
   ASGI_APPLICATION: {{application|yaml}}
+{{?volume}}  SQLITE_DIRECTORY: .flotilla/data
+{{?derived}}  # A value that starts with "from:" is taken from that variable, which flotilla add provides.
+  {{*derived}}
   {{*env}}

@@ -57,7 +57,7 @@
     # Variables such as DB_USER get the settings that "flotilla add" writes. Without a variable for the port, the
     # application needs the standard port, which only the name "db" has.
     - when: database
-      unless: {django: '', spring: '', source: '\bDATABASE_URL\b'}
+      unless: {language: python, spring: '', source: '\bDATABASE_URL\b'}
       set: {db_prefix: '(PROD_|PRODUCTION_)?(DB_|DATABASE_|POSTGRES_|POSTGRESQL_|PG_?|MYSQL_|TYPEORM_)'}
       then:
         - each: {source: '\b({{db_prefix}}(HOST|HOSTNAME|SERVER|PORT|USER|USERNAME|PASS|PASSWORD|NAME|DATABASE|DB|DIALECT))\b'}

@@ -24,8 +24,8 @@
       then:
         - when: [project.host, route]
           set: {allowed_hosts: '{{project.host}}'}
-        - when: {has_volume: '', owner: '^(.{1,58})'}
-          set: {volume: '{{1}}-data'}
+    - when: {has_volume: '', owner: '^(.{1,58})'}
+      set: {volume: '{{1}}-data'}
     - unless: [health, grpc_health, worker, project.several]
       set: {suggests_health: 'yes'}
     - unless: [volume, project.several]

@@ -18,11 +18,17 @@
   first: [{when: site, set: {output: '{{dir}}{{site}}'}}, {when: is_library, set: {output: '{{dir}}'}}]
   then:
     - when: output
-      set: {depths: '123'}
+      set: {depths: '123', served_build: '{{build}}'}
       then:
         - each: {depths: .}
           replace: [output, '(^|/)(\./|[^/.][^/]*/\.\./)', '{{1}}']
-        - each: {build: '(.+)'}
+        # Its .env may name the development address of that server, which is the site's own origin in production.
+        - no_file: .env.production
+          load: {development_env: .env}
+          each: {development_env: '^((VITE|REACT_APP|VUE_APP)_[A-Z0-9_]*)=["'']?http://(localhost|127\.0\.0\.1):[0-9]+(/[A-Za-z0-9_/-]*)?["'']?$'}
+          set: {assignment: '{{1}}={{4}}'}
+          replace: [served_build, '^({{cd}})(.* run )', '{{1}}{{assignment}} {{2}}']
+        - each: {served_build: '(.+)'}
           add: {project.front_end_builds: '{{path}} {{1}}'}
         - add: {project.front_ends: '{{path}} {{output}}'}
 

@@ -1,8 +1,11 @@
-"""Gives every python3 command of an instance the packages that prepare.py collected. Python imports this file at startup."""
+"""Sets up every python3 command of an instance: its packages, variables and SQLite files. Python imports this file at startup."""
 
 import os
+import re
+import shutil
 import site
 import sys
+import urllib.parse
 
 HERE = os.path.dirname(os.path.abspath(__file__))
 VENDOR = os.path.join(HERE, "build", "vendor")
@@ -19,11 +22,53 @@ def use_packages() -> None:
             sys.pycache_prefix = os.path.join(os.environ["STATE_DIRECTORY"], "pycache")
     elif os.path.isdir(bundled) and hasattr(sys, "orig_argv") and not sys.executable.startswith(bundled):
         python = f"{bundled}/bin/python3"
-        os.execve(python, [python, *sys.orig_argv[1:]], {**os.environ, "LD_LIBRARY_PATH": f"{bundled}/lib"})
+        system_files = {"SSL_CERT_DIR": "/etc/ssl/certs", "PYTHONTZPATH": "/usr/share/zoneinfo"}
+        os.execve(python, [python, *sys.orig_argv[1:]], {**system_files, **os.environ, "LD_LIBRARY_PATH": f"{bundled}/lib"})
     else:
         print(f"This node has Python {version} on {machine}, but the release has packages only for: {', '.join(sorted(os.listdir(VENDOR)))}.\n"
               f'Add {version} to "prepare" in flotilla.yaml and deploy again, or install a newer Python on the nodes.', file=sys.stderr, flush=True)
         os._exit(1)
 
 
+def derive_variables() -> None:
+    """Replaces a value such as "from:DATABASE_URL" or "from:DATABASE_URL.host". Without that source, the variable is not set."""
+    if driver := os.environ.get("DATABASE_DRIVER"):
+        scheme, _, rest = os.environ.get("DATABASE_URL", "").partition("://")
+        if driver.startswith(f"{scheme}+"):
+            os.environ["DATABASE_URL"] = f"{driver}://{rest}"
+    for name, value in list(os.environ.items()):
+        if reference := re.fullmatch(r"from:([A-Z_]+)(?:\.(host|port|user|password|name))?", value):
+            source = os.environ.get(reference[1])
+            if source is None:
+                del os.environ[name]
+            elif reference[2]:
+                url = urllib.parse.urlsplit(source)
+                parts = {"host": url.hostname, "port": url.port, "user": url.username, "password": url.password, "name": url.path[1:]}
+                os.environ[name] = urllib.parse.unquote(str(parts[reference[2]] or ""))
+            else:
+                os.environ[name] = source
+
+
+def move_sqlite_files(volume: str) -> None:
+    """Opens the project's SQLite files in the volume, because the release is read-only. An uploaded file is the initial content."""
+    import sqlite3
+
+    root, connect = os.path.dirname(os.path.realpath(HERE)), sqlite3.connect
+
+    def connect_in_volume(database, *args, **options):
+        path = os.fsdecode(database)
+        name = os.path.relpath(path or ".", root)
+        if path not in ("", ":memory:") and not path.startswith("file:") and not name.startswith(("..", ".flotilla")):
+            database = os.path.join(root, volume, name)
+            os.makedirs(os.path.dirname(database), exist_ok=True)
+            if os.path.isfile(path) and not os.path.exists(database):
+                os.replace(shutil.copyfile(path, f"{database}.{os.getpid()}"), database)
+        return connect(database, *args, **options)
+
+    sqlite3.connect = sqlite3.dbapi2.connect = connect_in_volume
+
+
 use_packages()
+derive_variables()
+if os.environ.get("SQLITE_DIRECTORY"):
+    move_sqlite_files(os.environ["SQLITE_DIRECTORY"])

@@ -18,14 +18,17 @@ FILES = {
     "requirements.txt": "django\n",
     "shop/wsgi.py": "",
     "shop/settings.py": "import pathlib\nDATABASES = {}\nROOT_URLCONF = 'shop.urls'\nMEDIA_URL = 'media/'\n"
-                        "MEDIA_ROOT = pathlib.Path(__file__).parents[1] / 'media'\n",
-    "shop/urls.py": "from django.http import HttpResponse\nfrom django.urls import path\n"
-                    "urlpatterns = [path('media/private/<name>', lambda request, name: HttpResponse('denied')),\n"
-                    "               path('<path:rest>', lambda request, rest: HttpResponse('page'))]\n",
+                        "MEDIA_ROOT = pathlib.Path(__file__).parents[1] / 'media'\nSENDFILE_ROOT = MEDIA_ROOT / 'private'\n"
+                        "import os\nexec(os.getenv('SETTINGS', ''))\n",
+    "shop/urls.py": "import os\nfrom django.http import HttpResponse\nfrom django.urls import include, path, re_path\n"
+                    "deny = lambda request, **names: HttpResponse('denied')\n"
+                    "urlpatterns = [*eval(os.getenv('VIEWS', '[]')), path('<path:rest>', lambda request, rest: HttpResponse('page'))]\n",
+    "shop/login.py": "from django.http import HttpResponse\nfrom django.utils.deprecation import MiddlewareMixin\n"
+                     "class Required(MiddlewareMixin):\n    def process_view(self, *args):\n        return HttpResponse('log in')\n",
     "whitenoise/middleware.py": "def WhiteNoiseMiddleware(get_response):\n    return get_response\n",
     "media/logo.txt": "logo",
 }
-UPLOADS = {"a.html": "upload", "private/a.txt": "secret", ".hidden": "secret", "../db": "secret"}
+UPLOADS = {"a.html": "upload", "a.svg": "image", "private/a.txt": "secret", ".hidden": "secret", "../db": "secret"}
 CLIENT = """import sys
 sys.path.insert(0, ".flotilla")
 import django, django.test
@@ -60,8 +63,12 @@ def uploads_are_served_unless_the_project_has_a_view_for_them() -> None:
         env = {**service["env"], "STATE_DIRECTORY": home, "PYTHONPATH": ""}
         client = (sys.executable, "-B", "-c", CLIENT)
         pages = run(*client, *(f"/media/{name}" for name in ("logo.txt", *UPLOADS, "/etc/passwd")), **env).splitlines()
-        check(pages == ["logo sandbox", "upload sandbox", "denied -", "page -", "page -", "page -"], pages)
-        check(run(*client, "/media/a.html", **{**env, "SERVE_MEDIA": ""}) == "page -\n", "uploads are public without SERVE_MEDIA")
+        check(pages == ["logo sandbox", "upload sandbox", "image sandbox", "page -", "page -", "page -", "page -"], pages)
+        for private in [{"SERVE_MEDIA": ""}, {"SETTINGS": "del MEDIA_URL"}, {"VIEWS": "[path('media/download/<int:key>/', deny)]"},
+                        {"VIEWS": r"[re_path('^media/', include([re_path(r'^(?P<key>\d+)$', deny)]))]"},
+                        {"SETTINGS": "MIDDLEWARE = ['shop.login.Required']"}]:
+            pages = run(*client, "/media/a.html", "/a.html", **{**env, **private}).splitlines()
+            check(len(pages) == 2 and set(pages) <= {"page -", "log in -"}, (private, pages))
 
 
 if __name__ == "__main__":

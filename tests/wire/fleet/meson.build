@@ -26,6 +26,7 @@ rows = {
   'wire_init_go': {},
   'wire_init_java': {},
   'wire_init_node': {},
+  'wire_init_python': {},
   'wire_isolated_project': {},
   'wire_isolation': {'tags': ['released'], 'timeout': 600},
   'wire_lockout': {},

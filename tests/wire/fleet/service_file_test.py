@@ -92,7 +92,7 @@ def init_detects_each_kind_of_project() -> None:
         ({"package.json": '{"main": "web.js"}', "web.js": ""}, NODE + "node web.js", "Node.js"),
         ({"package.json": '{"scripts": {"start": "nodemon a.js"}}', ".env": "A=1"}, NODE + "node a.js", ".env is not uploaded"),
         ({"package.json": '{"scripts": {"build": "next build"}}'}, NODE + "HOSTNAME=$HOST node server.js", "Next.js"),
-        ({"app.py": "web = Flask(__name__)"}, "python3 -m gunicorn app:web --bind $HOST:$PORT --preload", "Python"),
+        ({"app.py": "web = Flask(__name__)"}, "python3 -m gunicorn app:web --bind $HOST:$PORT --preload --threads 8 --keep-alive 75", "Flask"),
         ({"server.py": ""}, "python3 server.py", "Python"),
         ({"pom.xml": ""}, f"sh target{JAVA}target/*.jar", "Maven"),
         ({"build.gradle.kts": ""}, f"sh build/libs{JAVA}build/libs/*.jar", "Gradle"),
@@ -106,7 +106,7 @@ def init_detects_each_kind_of_project() -> None:
         ({"package.json": package("nuxt", build="nuxt build")}, NODE + "node .output/server/index.mjs", "Nuxt"),
         ({"package.json": package(build="vite build"), "svelte.config.js": "'@sveltejs/adapter-node'"}, NODE + "node build/index.js", "SvelteKit"),
         ({"shop/__init__.py": "def create_app():\n    app = Flask(__name__)"},
-         'python3 -m gunicorn "shop:create_app()" --bind $HOST:$PORT --preload', "shop/__init__.py"),
+         'python3 -m gunicorn "shop:create_app()" --bind $HOST:$PORT --preload --threads 8 --keep-alive 75', "shop/__init__.py"),
         ({"go.mod": "", "a.go": 'func main() { flag.Int("port", 80, "") }'}, ".flotilla/build/server-$(uname -m) --port $PORT", "Go"),
         ({}, "./start.sh", "template")])
     site = project({"index.html": ""})

@@ -1,0 +1,163 @@
+#!/usr/bin/env python3
+"""init writes working services for the usual shapes of Python projects. init_python_test.py PROGRAM."""
+
+import json
+import os
+import pathlib
+import socket
+import sqlite3
+import subprocess
+import sys
+import tempfile
+
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / "lib"))
+from rig import check, run_cases  # noqa: E402
+
+PROGRAM = pathlib.Path(sys.argv[1]).resolve()
+HOME = tempfile.TemporaryDirectory()
+VERSION = "%d.%d" % sys.version_info[:2]
+FLASK = "app = Flask(__name__)\n"
+MANAGE = "os.environ.setdefault('DJANGO_SETTINGS_MODULE', 'config.settings.local')\n"
+# Stands in for uv: it has no Python to offer, and each exporter prints its own name.
+UV = """#!/bin/sh
+case "$*" in
+python*) exit 1 ;;
+*--output*) for last; do :; done; case "$*" in *pdm*) echo by-pdm ;; *) echo by-poetry ;; esac >"$last" ;;
+*pipenv*) echo by-pipenv ;;
+export*) echo by-uv ;;
+*--overrides*) ;;
+*) if grep -q conflict .flotilla/build/requirements.txt; then echo No solution found >&2; exit 1; fi ;;
+esac
+"""
+
+
+class Project:
+    def __init__(self, files: dict[str, str | bytes]) -> None:
+        self.root = pathlib.Path(tempfile.mkdtemp(dir=HOME.name), "shop")
+        for name, content in files.items():
+            (self.root / name).parent.mkdir(parents=True, exist_ok=True)
+            (self.root / name).write_bytes(content.encode() if isinstance(content, str) else content)
+        self.report = self.run(PROGRAM, "init", "--no-dockerfile")
+        with socket.socket() as closed:
+            closed.bind(("127.0.0.1", 0))
+            file = json.loads(self.run(PROGRAM, "deploy", "--check", "--json", "--addr", f"127.0.0.1:{closed.getsockname()[1]}"))
+        self.services = file.get("services", {"shop": file})
+        self.web = self.services["shop"]
+
+    def run(self, *command: str | pathlib.Path, code: int = 0, **env: str) -> str:
+        done = subprocess.run(command, cwd=self.root, capture_output=True, text=True, timeout=60, env={**os.environ, **env})
+        check(done.returncode == code, done)
+        return done.stderr if code else done.stdout
+
+    def prepare(self, code: int = 0) -> str:
+        uv = self.root.parent / "uv"
+        uv.write_text(UV)
+        uv.chmod(0o755)
+        return self.run(sys.executable, ".flotilla/prepare.py", VERSION, code=code, PATH=f"{uv.parent}:/usr/bin:/bin",
+                        PIP_INDEX_URL="unused", XDG_CACHE_HOME=str(uv.parent), FLOTILLA_RUNTIMES=f"python={VERSION}")
+
+    def requirements(self) -> list[str]:
+        self.prepare()
+        return (self.root / ".flotilla/build/requirements.txt").read_text().split()
+
+    def evaluate(self, script: str, **env: str) -> str:
+        """Runs Python as an instance does."""
+        (self.root / f".flotilla/build/vendor/{VERSION}-{os.uname().machine}").mkdir(parents=True, exist_ok=True)
+        return self.run(sys.executable, "-B", "-c", script, code=0, **self.web["env"], **env).strip()
+
+
+def each_framework_gets_a_production_server() -> None:
+    rows: list[tuple[dict[str, str | bytes], str]] = [
+        ({"app.py": FLASK, "main.py": "from app import app\nimport routes"}, "gunicorn main:app "),
+        ({"app.py": FLASK + "app.run(debug=True)", "Procfile": "web: python app.py"}, "gunicorn app:app "),
+        ({"app.py": FLASK, "Procfile": "web: flask run"}, "gunicorn app:app "),
+        ({"app.py": FLASK, "Procfile": "web: gunicorn -b 0.0.0.0:8000 --reload app:app"}, "gunicorn -b 0.0.0.0:$PORT app:app"),
+        ({"app.py": FLASK + "io = SocketIO(app)", "requirements.txt": "gevent"}, "--worker-class gevent"),
+        ({"app.py": "app = dash.Dash(__name__)"}, """gunicorn 'pkgutil:resolve_name("app:app.server")' """),
+        ({"app.py": "import gradio as gr\ndemo.launch()"}, "GRADIO_SERVER_PORT=$PORT python3 app.py"),
+        ({"manage.py": MANAGE, "Procfile": "web: python manage.py runserver"}, "-m gunicorn "),
+        ({"manage.py": MANAGE, "requirements.txt": "channels", "config/settings/base.py": "ASGI_APPLICATION = 'config.asgi.app'"}, "-m uvicorn ")]
+    for files, command in rows:
+        check(command in (actual := Project(files).web["run"]), (files, actual))
+
+
+def the_asgi_application_is_found() -> None:
+    rows: list[tuple[dict[str, str | bytes], str, str]] = [
+        ({"app.py": "app = Litestar([index])"}, "app:app", ".flotilla"),
+        ({"src/shop/app.py": "def create_app() -> FastAPI:\n    return FastAPI()"}, "shop.app:create_app()", ".flotilla:src"),
+        ({"src/main.py": "from src.db import x\napp = FastAPI()"}, "src.main:app", ".flotilla:src"),
+        ({"app/main.py": "from routers import users\napp = FastAPI()", "app/routers/users.py": ""}, "main:app", ".flotilla:app")]
+    for files, application, path in rows:
+        env = Project(files).web["env"]
+        check((env["ASGI_APPLICATION"], env["PYTHONPATH"]) == (application, path), (files, env))
+
+
+def split_settings_name_their_variables_and_celery_gets_services() -> None:
+    project = Project({
+        "manage.py": MANAGE, "requirements/production.txt": "psycopg[c]\ncelery\nredis\nuwsgi",
+        "config/celery_app.py": "app = Celery('shop')",
+        "config/settings/base.py": "DATABASES = {'default': env.db('DATABASE_URL')}\nCELERY_BEAT_SCHEDULE = {}",
+        "config/settings/local.py": "A = env('ONLY_LOCAL')\nB = 'sqlite'",
+        "config/settings/production.py": "SECRET_KEY = env('DJANGO_SECRET_KEY')\nMAIL = {\n    'KEY': env('MAIL_KEY'),\n}\n"
+                                         "A = env('HAS_DEFAULT', default=1)\nif A:\n    B = os.environ['CONDITIONAL']"})
+    required = [line.split()[-5] for line in project.report.splitlines() if "required variable" in line]
+    check(set(required) == {"MAIL_KEY:"} and "add postgres" in project.report and "add redis" in project.report, project.report)
+    check(project.web["env"]["DJANGO_SECRET_KEY"] == "from:SECRET_KEY" and "--without uwsgi" in project.web["prepare"][0], project.web)
+    worker, beat = project.services["shop-worker"], project.services["shop-beat"]
+    check("--app config.celery_app:app worker" in worker["run"] and not worker.get("release") and project.web["release"], worker)
+    check(" beat " in beat["run"] and beat["listen"] == "none" and beat["env"]["CELERY_BROKER_URL"] == "from:REDIS_URL", beat)
+
+
+def variables_get_the_parts_of_the_added_database() -> None:
+    project = Project({"main.py": "app = FastAPI()\ncreate_async_engine(url)", "requirements.txt": "sqlalchemy\nasyncpg",
+                       "config.py": "class Settings(BaseSettings):\n    postgres_password: str\n    db_host: str\n    api_key: str\n    secret_key: str"})
+    check(project.report.count("required variable") == 1 and "API_KEY" in project.report, project.report)
+    check("DB_HOST" not in project.web["env"] and project.web["env"]["SECRET_KEY"] == "secret:shop/secret-key", project.web)
+    code = "import os; print(os.getenv('POSTGRES_PASSWORD'), os.getenv('DATABASE_URL'))"
+    check(project.evaluate(code, DATABASE_URL="postgresql://a:b%40@c/d") == "b@ postgresql+asyncpg://a:b%40@c/d", project.web)
+    check(project.evaluate(code) == "None None", "a reference was left as a value")
+
+
+def sqlite_files_are_kept_in_a_volume() -> None:
+    project = Project({"app.py": FLASK + "sqlite3.connect('data/shop.db')", "data/shop.db": ""})
+    check(project.web["volumes"] == ["shop-data:.flotilla/data"], project.web)
+    with sqlite3.connect(project.root / "data/shop.db") as uploaded:
+        uploaded.execute("create table t (a)")
+    code = "import sqlite3; c = sqlite3.connect('data/shop.db'); c.execute('insert into t values (1)'); c.commit(); print(*c.execute('select count(*) from t'))"
+    check([project.evaluate(code), project.evaluate(code)] == ["(1,)", "(2,)"], "the data was not kept")
+    check(not uploaded.execute("select * from t").fetchall(), "the release was written to")
+
+
+def a_lock_file_comes_before_requirements() -> None:
+    for lock, tool in [("uv.lock", "uv"), ("poetry.lock", "poetry"), ("pdm.lock", "pdm"), ("Pipfile.lock", "pipenv")]:
+        check(Project({"app.py": FLASK, "requirements.txt": "flask", lock: ""}).requirements() == [f"by-{tool}"], lock)
+
+
+def requirements_are_read_as_tools_save_them() -> None:
+    frozen = Project({"app.py": FLASK, "requirements.txt": "Flask==3.0\r\npywin32==1\r\npsycopg2==2.9\r\n".encode("utf-16")})
+    check(frozen.requirements() == ["Flask==3.0", "psycopg2-binary==2.9"], frozen.requirements())
+    split = Project({"app.py": FLASK, "requirements/base.txt": "flask", "requirements/production.txt": "-r base.txt\npsycopg[c]==3.2"})
+    check(split.requirements() == ["flask", "psycopg[binary]==3.2"], split.requirements())
+    pipfile = Project({"app.py": FLASK, "Pipfile": '[packages]\nflask = "*"\na = {extras = ["b"], version = ">=1"}\n[dev-packages]\nc = "*"'})
+    check(pipfile.requirements() == ["flask", "a[b]>=1"], pipfile.requirements())
+    check("contradict" in Project({"app.py": FLASK, "requirements.txt": "conflict==1"}).prepare(), "the pins were not obeyed")
+
+
+def a_python_that_cannot_be_supplied_is_reported() -> None:
+    required = Project({"app.py": FLASK, "uv.lock": "", "pyproject.toml": '[project]\nrequires-python = ">=3.99"'})
+    check("requires Python 3.99" in required.prepare(code=1), "the release would not start")
+    check("Warning: the project names Python 3.99" in Project({"app.py": FLASK, "uv.lock": "", ".python-version": "3.99"}).prepare(), "no warning")
+
+
+def an_embedded_front_end_calls_its_own_origin() -> None:
+    project = Project({"shop/main.py": "app = FastAPI()", "shop/requirements.txt": "fastapi", "ui/.env": "VITE_API_URL=http://localhost:8000/v1",
+                       "ui/index.html": "", "ui/package.json": '{"scripts": {"build": "vite build"}}', "ui/vite.config.ts": 'build: { outDir: "../shop/site" }'})
+    check(any("VITE_API_URL=/v1 " in command for command in project.web["prepare"]), project.web)
+
+
+if __name__ == "__main__":
+    with HOME:
+        sys.exit(run_cases([each_framework_gets_a_production_server, the_asgi_application_is_found,
+                            split_settings_name_their_variables_and_celery_gets_services, variables_get_the_parts_of_the_added_database,
+                            sqlite_files_are_kept_in_a_volume, a_lock_file_comes_before_requirements, requirements_are_read_as_tools_save_them,
+                            a_python_that_cannot_be_supplied_is_reported, an_embedded_front_end_calls_its_own_origin]))
