@@ -226,8 +226,18 @@ func (a *analysis) search(file *ast.File, declaration *ast.FuncDecl, isOwn map[s
 		case *ast.CallExpr:
 			found = a.callAt(file, node, isOwn)
 		}
-		if found != nil && !auxiliary.MatchString(file.Name.Name+" "+declaration.Name.Name+" "+types.ExprString(node.(ast.Expr))) {
-			found.position, found.function, found.isBackground = node.Pos(), a.info.Defs[declaration.Name], node.Pos() < backgroundEnd
+		if found == nil {
+			return true
+		}
+		found.position, found.function, found.isBackground = node.Pos(), a.info.Defs[declaration.Name], node.Pos() < backgroundEnd
+		text := file.Name.Name + " " + declaration.Name.Name + " " + types.ExprString(node.(ast.Expr))
+		// Libraries such as pprof add their pages to the default handler.
+		if found.isBackground && strings.HasSuffix(text, ", nil)") {
+			for _, imported := range file.Imports {
+				text += imported.Path.Value
+			}
+		}
+		if !auxiliary.MatchString(text) {
 			a.servers = append(a.servers, *found)
 		}
 		return true

@@ -23,7 +23,7 @@
           set: {patterns: '{{1}}'}
           then: [{each: {patterns: '(^| )"?(all:)?([A-Za-z0-9_.][A-Za-z0-9_./-]*[A-Za-z0-9_])'}, add: {embeds: '{{dir}}{{go_file|dir}}{{3}}'}}]
         - when: {text: '^func main\(\)'}
-          unless: {go_file: '{{project.not_modules}}', text: '^//(go:build| \+build) .*\b(ignore|tools|mage|js)\b|\`(//.*\n)*package ([^m]|m[^a]|ma[^i])'}
+          unless: {go_file: '{{project.not_modules}}|(^|/)testing/', text: '^//(go:build| \+build) .*\b(ignore|tools|mage|js)\b|\`(//.*\n)*package ([^m]|m[^a]|ma[^i])'}
           add: {main_packages: './{{go_file|dir}}'}
     - replace: [main_packages, '/$', '']
     # A Procfile names the binary by the last part of its package's path.
@@ -81,7 +81,9 @@
               add: {workers: '{{candidate}}'}
             - when: {binary: 'worker|consumer|scheduler|cron', main_packages: '\n'}
               add: {workers: '{{candidate}}'}
+            # A tool may import the server's packages too, but does not start anything.
             - when: {source: '{{starts_server}}'}
+              file: {'{{candidate}}/{{go_files}}': '\.(Run|Start|Listen|Serve|Execute|Main)[A-Za-z]*\(|{{starts_server}}'}
               add: {servers: '{{candidate}}'}
             - when: {candidate: '/({{folder}}|[^/]*(serve|service|gateway)[^/]*|([^/]*[-_])?(api|web|app|http))$'}
               add: {servers: '{{candidate}}'}
@@ -120,10 +122,9 @@
       set: {worker: 'yes'}
       why: Its name is that of a worker, so it gets no port.
     - when: {libraries: 'mattn/go-sqlite3|gorm.io/driver/sqlite|confluent-kafka-go'}
-      unless: {libraries: 'glebarez/sqlite v[^ ]*$'}
+      unless: {source: '"(github.com/glebarez|modernc.org)/sqlite"'}
       set: {cgo: 'CGO_ENABLED=1 '}
       why: One of its libraries needs cgo, and therefore a C compiler on this machine.
-    - replace: [libraries, '.*// indirect', '']
     - when: {source: '"github.com/lib/pq"', libraries: 'lib/pq v1\.([0-9]|10)\.'}
       add: {env: ['# Without this, lib/pq requires TLS, which the server of flotilla add postgres does not offer.', 'PGSSLMODE: disable']}
     - each: {source: '`.*\benv(config)?:"([A-Z][A-Z0-9_]*)(,required|,notEmpty|".*required:"true)'}
@@ -133,6 +134,15 @@
       no_file: '**/*_templ.go'
       add: {build: '{{cd}}go run github.com/a-h/templ/cmd/templ@{{1}} generate'}
       why: The Go code of its templ files is generated first.
+    # The imports count, because go.mod also lists the libraries of other commands, and its "indirect" may be outdated.
+    - replace: [libraries, '.*// indirect', '']
+    - when: {commands: '.\n.'}
+      set: {libraries: ''}
+    - each: {source: '^(import|[[:blank:]]) *([A-Za-z0-9_]+ )?"([a-z.]+\.[a-z]+/[^" ]+)"$'}
+      unless: {'3': '^{{import_path}}/'}
+      add: {libraries: '{{3}}'}
+    - each: {source: '(Getenv|LookupEnv)\("([A-Z0-9_]*(SECRET|TOKEN|KEY|PASSWORD|URI|DSN))"'}
+      add: {mentioned: '{{2}}'}
     - unless: [has_procfile, worker]
       first:
         - when: {source: 'pocketbase\.New'}

@@ -82,6 +82,10 @@
         - when: {is_parent: '', found: '/(pom\.xml|build\.gradle)'}
         - when: {is_workspace: '', found: '/package\.json'}
         - module: {dir: '{{found|dir}}', is_folder: 'yes'}
+    - file: go.mod
+      each_file: '{,*/,*/*/}{ui,web,webapp,frontend}/package.json'
+      unless: {file: '{{project.not_modules}}'}
+      module: {dir: '{{dir}}{{file|dir}}', is_folder: 'yes'}
 
 - when: is_folder
   file: '{requirements.txt,pyproject.toml,Pipfile}'

@@ -54,6 +54,20 @@
     - when: database
       add: {'project.users_of_{{database}}': '{{name}}'}
       why: 'It uses a database ({{database}}).'
+    # A connection string in a variable with another name gets the URL that "flotilla add" provides.
+    - when: {database: postgres, language: go}
+      unless: {source: '"(DATABASE|DB)_URL"'}
+      first:
+        - when: {source: '"((DB|DATABASE|POSTGRES|PG)_(URL|URI|DSN|SOURCE|CONN[A-Z_]*))"'}
+          set: {url_variable: '{{1}}'}
+        - when: {source: '"([A-Z][A-Z0-9_]*)", *"postgres(ql)?://'}
+          set: {url_variable: '{{1}}'}
+        - unset: url_variable
+      then:
+        - when: url_variable
+          add: {env: '{{url_variable}}: postgres://app:${secret:db-password}@${DB_HOST}:${DB_PORT}/app', provided: '{{url_variable}}'}
+          why: 'It reads {{url_variable}}, which gets the address of the database that flotilla add creates.'
+
     # Variables such as DB_USER get the settings that "flotilla add" writes. Without a variable for the port, the
     # application needs the standard port, which only the name "db" has.
     - when: database
@@ -182,7 +196,8 @@
     - add: {'project.rank_{{entry_rank}}': '{{name}}'}
 
 - when: is_top
-  unless: process
+  unless: project.has_entry
+  set: {project.has_entry: 'yes'}
   first:
     - when: {project.entry: '', project.names: '^{{project.entry}}$'}
       set: {project.entry_reason: '--entry names it'}
@@ -209,27 +224,35 @@
     - when: project.several
       why: 'It is the entry point and gets the route, because {{entry_reason}}.'
     # A static site cannot pass on requests as its development server does, so that path gets a route to the API.
-    - when: [site, project.several]
+    - when: [is_front_end, project.several]
       load: {scripts: '**/*.{js,jsx,ts,tsx,vue,svelte}', dotenv: '.env{.production,,.example,.sample,.development}'}
+      set:
+        texts: '{{dotenv}}{{scripts}}'
+        segment: '(/[A-Za-z0-9_][A-Za-z0-9_.-]*)'
+        api_variable: '(VITE|REACT_APP|VUE_APP|NEXT_PUBLIC|PUBLIC)_[A-Z_]*(API|BACKEND|SERVER|BASE_URL)[A-Z_]*'
+        local_address: '[ =|?]+["''`]?http://(localhost|127\.0\.0\.1):[0-9]+'
       first:
-        - when: {config: 'proxy *: *\{[[:space:]]*["'']\^?(/[A-Za-z0-9_/-]*[A-Za-z0-9])'}
-          set: {project.api_path: '{{1}}'}
+        # A front end with a server may be the only caller of the back end, unless its pages get that address.
+        - unless: {site: '', scripts: '{{api_variable}}'}
+        - unless: site
+          file: '{,src/}{app,pages,routes,server}/api/'
+        - when: {config: 'proxy *: *\{([[:space:]]*["'']\^?/(.|\n)*)'}
+          then: [{set: {proxies: '{{1}}'}, each: {proxies: '["'']\^?{{segment}}[^"'']*["''] *:'}, add: {project.api_path: '{{1}}'}}]
         - when: {package: '^proxy=http'}
-          set: {project.api_path: /api}
-        - file: {'{,nginx/}{nginx,default}.conf': 'location +(/[A-Za-z0-9_/-]*[A-Za-z0-9])/? *\{[^}]*(\n[^}]*)*proxy_pass'}
-          set: {project.api_path: '{{1}}'}
-        - when: {project.has_api_routes: '', scripts: '[}"''`0-9]/api[/"''`]'}
-          set: {project.api_path: /api}
-        - when: {project.has_api_routes: '', dotenv: '/api\b'}
-          set: {project.api_path: /api}
+          add: {project.api_path: /api}
+        - file: {'{,nginx/}{nginx,default}.conf': 'location +{{segment}}/? *\{[^}]*(\n[^}]*)*proxy_pass'}
+          add: {project.api_path: '{{1}}'}
+        - when: {texts: '\b{{api_variable}}{{local_address}}{{segment}}'}
+          add: {project.api_path: '{{4}}'}
+        - when: {project.has_api_routes: '', texts: '[}"''`=0-9]/api([/"''`]|$)'}
+          add: {project.api_path: /api}
         - add: {steps: '{{name}} runs in the browser: give each service that it calls a "route"'}
       then:
         - when: {config: '\b(rewrite|pathRewrite) *:'}
-          add: {steps: 'The development server of {{name}} rewrites {{project.api_path}}, but the gateway passes the whole path: serve the API below that path'}
+          add: {steps: 'The development server of {{name}} rewrites paths, but the gateway passes them unchanged: serve the API at the paths that the pages call'}
         # The address of the API is compiled into the site. Its value for development shows which path it includes.
-        - set: {texts: '{{dotenv}}{{scripts}}', api_variable: '(VITE|REACT_APP|VUE_APP|NEXT_PUBLIC|PUBLIC)_[A-Z_]*(API|BACKEND|SERVER|BASE_URL)[A-Z_]*'}
-          first:
-            - when: {project.api_path: '', texts: '\b({{api_variable}})[ =|?]+["''`]?http://(localhost|127\.0\.0\.1):[0-9]+([A-Za-z0-9_/-]*)'}
+        - first:
+            - when: {project.api_path: '', texts: '\b({{api_variable}}){{local_address}}([A-Za-z0-9_/-]*)'}
               set: {variable: '{{1}}', value: '{{5}}'}
               first: [{when: project.host, set: {value: 'https://{{project.host}}{{value}}'}}]
               unless: {value: '^$'}
@@ -274,6 +297,7 @@
     - when: is_private
       why: '{{is_private}}'
     - when: [project.api_path, is_api]
-      set: {route: '{{project.host}}{{project.api_path}}/*'}
-      why: 'The pages of {{project.entry}} call {{project.api_path}}, so that path gets a route.'
+      set: {route: '{{project.api_path}}'}
+      replace: [route, '(.+)', '{{project.host}}{{1}}/*']
+      why: 'The pages of {{project.entry}} call it at {{project.api_path|list}}, so it gets a route for that.'
     - why: It has no route, so only the other services can call it.

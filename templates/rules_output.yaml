@@ -30,8 +30,12 @@
       set: {suggests_health: 'yes'}
     - unless: [volume, project.several]
       set: {suggests_scale: 'yes'}
-    - unless: route
-      unset: private_paths
+    - first:
+        - when: {route: '\n'}
+          set: {route_text: '[{{route|list}}]'}
+        - when: route
+          set: {route_text: '{{route|yaml}}'}
+        - unset: private_paths
     - when: worker
       unset: [protocol, health, metrics]
     - unless: worker

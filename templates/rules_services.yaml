@@ -43,12 +43,12 @@
           set: {is_served: embeds it}
         - when: {output_slash: .}
         - when: {output: '^{{dir}}([^.].*)'}
-          set: {inner_output: '{{1}}', words: '{{1}}'}
-          replace: [words, /, '["'', /]+']
+          set: {inner_output: '{{1}}', pattern: '{{1}}'}
+          replace: [pattern, /, '["'', /]+']
           first:
             - unless: {output: '^{{front_end}}/|^[^/]*$', front_end: '^\.$'}
               set: {is_served: serves it}
-            - when: {source: '{{words}}\b'}
+            - when: {source: '{{pattern}}\b'}
               unless: {language: java}
               set: {is_served: serves it}
           then: [{when: is_served, add: {include: '{{below}}{{inner_output}}'}}]
@@ -56,14 +56,17 @@
     - unless: {is_served: '', output_slash: .}
       each: {embeds: '^{{dir}}((.*/)?(dist|build|public|static|web|www|ui|frontend|assets))$'}
       set: {embedded: '{{1}}'}
-      no_file: '{{embedded}}/*'
-      then: [{set: {is_served: 'embeds it from {{embedded}}', copy_to: '{{dir}}{{embedded}}'}}]
+      first:
+        - file: '{{embedded}}/*'
+          unless: {embedded: '(dist|build)$'}
+        - set: {is_served: 'embeds it from {{embedded}}', copy_to: '{{dir}}{{embedded}}'}
     - when: is_served
       add: {project.served_front_ends: '{{front_end}}'}
       set: {builds_front_end: 'yes'}
       why: 'The front end in {{front_end}} is built first, because this service {{is_served}}.'
       then:
-        - each: {project.front_end_builds: '^{{front_end}} (.+)'}
+        - unless: {package: '^scripts\.(build|heroku-postbuild)=.*\b{{front_end}}\b'}
+          each: {project.front_end_builds: '^{{front_end}} (.+)'}
           add: {build: '{{1}}'}
         - when: {copy_to: .}
           add: {build: 'mkdir -p {{copy_to}} && cp -R {{output}}/. {{copy_to}}'}

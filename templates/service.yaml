@@ -11,7 +11,7 @@ generate_secrets: [{{secrets|list}}]
 needs: [{{needs|list}}]
 after: [{{after|list}}]
 {{?route}}# The requests that the gateway sends to the service.
-route: {{route|yaml}}
+route: {{route_text}}
 private_paths: [{{private_paths|list}}]
 {{?protocol}}# Calls from other services are balanced for each request. For gRPC, write h2.
 protocol: {{protocol}}

@@ -64,12 +64,13 @@ def each_command_is_judged_by_the_packages_that_it_imports() -> None:
     file, report = init({**MODULE, "cmd/storefront/main.go": program("web.Start()", top='import "example.com/shop/internal/web"'),
                          "internal/web/web.go": f'func Start() {{\n\tmux := http.NewServeMux()\n\tmux.HandleFunc("GET /healthz", ok)\n\t{LISTEN}\n}}',
                          "services/stock/cmd/main.go": program("grpc.NewServer()", "RegisterHealthServer(s)", 'http.Handle("/metrics", h)', LISTEN),
-                         "cmd/mail-worker/main.go": program(), "cmd/export/main.go": program(), "cmd/export/main_test.go": LISTEN})
+                         "cmd/mail-worker/main.go": program(), "cmd/export/main.go": program("web.Dump()", top='import "example.com/shop/internal/web"'),
+                         "cmd/export/main_test.go": LISTEN})
     services = file["services"]
     check(set(services) == {"storefront", "stock", "mail-worker"} and routes(services) == {"storefront": ["/*"]}, services)
     check(services["storefront"]["health"]["ready"]["get"] == "/healthz" and services["mail-worker"]["listen"] == "none", services)
     check(services["stock"]["protocol"] == "h2" and services["stock"]["prepare"] == [PREPARE + "./services/stock/cmd grpc"], services)
-    check("not deployed: cmd/export." in report and "Install Go" in report, report)
+    check("not deployed: cmd/export." in report and "Install Go" in report and "--entry" not in report, report)
 
 
 def a_route_below_a_prefix_is_no_probe() -> None:
@@ -93,6 +94,7 @@ def an_embedded_front_end_is_built_first() -> None:
     served = {**MODULE, "main.go": program('http.Dir("./web/dist")'), **front_end("web")}
     for files, last in [({**MODULE, "main.go": program(), "web/embed.go": "package web\n//go:embed all:dist\n", **front_end("web")}, "cd web && npm run build"),
                         ({**MODULE, "main.go": program(top="//go:embed static/*"), **front_end("ui", "outDir: '../static'")}, "cd ui && npm run build"),
+                        ({"api/go.mod": "", "api/main.go": program(top="//go:embed ui/dist"), **front_end("api/ui")}, "cd api/ui && npm run build"),
                         (served, "cd web && npm run build"),
                         ({"backend/go.mod": "", "backend/main.go": program(top="//go:embed dist"), **front_end("frontend")},
                          "mkdir -p backend/dist && cp -R frontend/dist/. backend/dist")]:
@@ -107,6 +109,14 @@ def a_front_end_reaches_its_back_end() -> None:
         services = init({folder + "go.mod": "", folder + "main.go": program('r.Group("/api")'), **site}, "--host", "shop.example")[0]["services"]
         check(routes(services) == {"frontend": ["shop.example/*"], name: ["shop.example/api/*"]}, services)
         check(services["frontend"]["prepare"][-1].startswith("export VITE_API_URL=https://shop.example/api && "), services)
+    proxies = "proxy: {\n'/api/v1': {\ntarget: a },\n'/socket.io': 'http://a' }"
+    services = init({"server/go.mod": "", "server/main.go": program(), **front_end("client", proxies)})[0]["services"]
+    check(services["server"]["route"] == ["/api/*", "/socket.io/*"], services)
+
+
+def a_connection_string_gets_the_added_database() -> None:
+    service, report = init({"go.mod": "require github.com/lib/pq v1.10.9 // indirect", "main.go": program('os.Getenv("DB_DSN")', top='import _ "github.com/lib/pq"')})
+    check("flotilla add postgres" in report and service["env"]["DB_DSN"].startswith("postgres://") and service["env"]["PGSSLMODE"] == "disable", service)
 
 
 def the_binary_that_a_dockerfile_copies_is_built_first() -> None:
@@ -157,7 +167,7 @@ def a_service_in_another_language_is_connected_or_reported() -> None:
 
 
 CASES = [each_command_is_judged_by_the_packages_that_it_imports, a_route_below_a_prefix_is_no_probe, the_modules_of_a_go_workspace_are_services,
-         the_subcommand_of_the_server_is_passed, an_embedded_front_end_is_built_first, a_front_end_reaches_its_back_end,
+         the_subcommand_of_the_server_is_passed, an_embedded_front_end_is_built_first, a_front_end_reaches_its_back_end, a_connection_string_gets_the_added_database,
          the_binary_that_a_dockerfile_copies_is_built_first, a_sqlite_file_gets_a_volume_or_a_step, a_sqlite_file_outlasts_its_instance,
          a_fixed_host_gets_its_server_from_the_compose_file, a_service_in_another_language_is_connected_or_reported]
 
