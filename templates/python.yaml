@@ -6,7 +6,7 @@ gitignore: true
 include: [{{include|list}}]
 ignore: [.env, '.env.*'{{ignore}}]
 {{?volume}}# The SQLite database. A volume ties the service to one node.
-volumes: ['{{volume}}:.flotilla/data']
+volumes: ['{{volume}}:{{below}}.flotilla/data']
 private_tmp: true
 env:
   PYTHONPATH: .flotilla{{sources}}

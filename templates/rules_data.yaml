@@ -1,7 +1,8 @@
 # Data in any language: SQLite files, and servers whose host names are fixed in the code.
 
 - when: service
-  unless: [site, django, data_dir]
+  # sitecustomize.py moves the SQLite files of Python's frameworks, whose paths are often computed.
+  unless: {site: '', template: 'python|django', data_dir: ''}
   first:
     # Where DATABASE_URL can name a server, SQLite is only the default for development.
     - when: {source: 'DATABASE_UR[LI]', libraries: 'postgres|psycopg|asyncpg|\.pg=|lib/pq|pgx|[mM]y[sS][qQ][lL]|[sS][qQ][lL][aA]lchemy'}
@@ -13,7 +14,7 @@
     - file: {prisma/schema.prisma: 'provider *= *"sqlite'}
       set: {has_sqlite: 'yes'}
 
-# A path may start at the working directory, at its source file, or at the instance folder of Flask. Each gets a link.
+# A path may start at the working directory or at its source file.
 - when: has_sqlite
   set: {sqlite_file: '((\.\.?/)*([A-Za-z0-9_-]+/)*[A-Za-z0-9_][A-Za-z0-9_.-]*\.(db3?|sqlite3?))(["''`?]|$)'}
   each_file: '**/*.{go,py,js,mjs,cjs,ts,java,kt,properties,toml,yaml,yml}'
@@ -31,8 +32,6 @@
       set: {before: '{{1}}', sqlite_path: '{{3}}'}
       unless: {sqlite_path: '(^|[/_.-])test[_.-]'}
       first:
-        - when: {before: 'instance_path'}
-          add: {sqlite_paths: '{{below}}instance/./{{sqlite_path}}'}
         - when: {before: '__dirname $'}
           add: {sqlite_paths: '{{below}}{{source_file|dir}}./{{sqlite_path}}'}
           then: [{when: {language: python}, add: {sqlite_paths: '{{below}}./{{sqlite_path}}'}}]
@@ -40,7 +39,6 @@
           unless: {before: 'cwd\(\), *$'}
         - when: {sqlite_path: '\.\./\.\./'}
         - add: {sqlite_paths: '{{below}}{{sqlite_path}}'}
-          then: [{when: {libraries: '[fF]lask.[sS][qQ][lL][aA]lchemy'}, add: {sqlite_paths: '{{below}}instance/./{{sqlite_path}}'}}]
 
 # The commands of one module share its volume.
 - when: service

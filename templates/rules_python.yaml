@@ -1,7 +1,7 @@
 # Python: the application, its server, and its packages. prepare.py finds the lock file.
 
 - when: {language: python}
-  set: {ignore: ', __pycache__, /.venv, /venv', with: '', sources: '', identifier: '[A-Za-z_][A-Za-z0-9_]*'}
+  set: {ignore: ', __pycache__, /.venv, /venv', with: '', sources: '', below: '', identifier: '[A-Za-z_][A-Za-z0-9_]*'}
   default: {uvicorn: python3 -m uvicorn flotilla_asgi:app --host $HOST --port $PORT --no-proxy-headers --no-access-log --timeout-keep-alive 75}
   load: {libraries: '{requirements{,[-_.]prod*}.txt,requirements/{base,common,prod*}.txt,pyproject.toml,Pipfile,setup.py,setup.cfg}', source: '**/*.py'}
   then:
@@ -230,7 +230,7 @@
           why: Alembic migrates the database before each release.
     - when: {source: '\binstance_path\b|\bSQLAlchemy\(', framework: Flask}
       add: {writable: instance}
-    - when: {source: 'sqlite[a-z+]*:///[^:"'']|sqlite3?\.connect\(|sqlite:///["''] *\+'}
+    - when: {source: 'sqlite[a-z+]*:///[^:"'']|sqlite3?\.connect\(|SqliteDatabase\(|sqlite://[a-z]|sqlite:///["''] *\+'}
       unless: {libraries: 'psycopg|asyncpg|pg8000|[mM]y[sS][qQ][lL]', source: '["'']DATABASE_UR[LI]["'']'}
       set: {has_volume: 'yes'}
       why: It uses SQLite, whose files are kept in a volume.

@@ -52,6 +52,17 @@
               unless: {language: java}
               set: {is_served: serves it}
           then: [{when: is_served, add: {include: '{{below}}{{inner_output}}'}}]
+        # The output is outside of the server's directory, so the release is the whole repository.
+        - when: {template: python, dir: '^[^/]+/$', output: '^[A-Za-z0-9_/-]+$'}
+          then: [{set: {words: '{{output}}'}, replace: [words, /, '["'', /]+']}]
+          when: {source: '(\.\.|\.parent|parents\[[0-9]]|_DIR|_ROOT)["'', /]+{{words}}\b'}
+          set: {is_served: serves it, upload: ., below: '{{dir}}', command: '{{cd}}{{command}}'}
+          then:
+            - replace: [ignore, ', /', ', /{{dir}}']
+            - replace: [release, '^(.+)$', '{{cd}}{{1}}']
+            - replace: [writable, '^(.+)$', '{{dir}}{{1}}']
+            - replace: [include, '^\.flotilla$', '{{dir}}.flotilla']
+          add: {include: '{{output}}'}
     # A Makefile often copies the output to the directory that Go embeds.
     - unless: {is_served: '', output_slash: .}
       each: {embeds: '^{{dir}}((.*/)?(dist|build|public|static|web|www|ui|frontend|assets))$'}

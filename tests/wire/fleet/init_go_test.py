@@ -129,8 +129,7 @@ def the_binary_that_a_dockerfile_copies_is_built_first() -> None:
 def a_sqlite_file_gets_a_volume_or_a_step() -> None:
     node = {"package.json": '{"main": "src/a.js", "dependencies": {"better-sqlite3": "*"}}'}
     for files, path in [({**MODULE, "main.go": program('gorm.Open("sqlite3", "./../gorm.db")')}, "./../gorm.db"),
-                        ({**node, "src/a.js": "open(path.join(__dirname, '..', 'data', 'shop.sqlite'))"}, "src/./../data/shop.sqlite"),
-                        ({"requirements.txt": "Flask-SQLAlchemy", "app.py": "app = Flask(__name__)\nuri = 'sqlite:///a.db'"}, "a.db instance/./a.db")]:
+                        ({**node, "src/a.js": "open(path.join(__dirname, '..', 'data', 'shop.sqlite'))"}, "src/./../data/shop.sqlite")]:
         service = init(files)[0]
         check(f"sqlite.sh {path} && " in service["run"] and service["volumes"] == ["shop-data:.flotilla/data"], service)
     service, report = init({**node, "src/a.js": "open(path.join(options.directory, 'a.db'))"})

@@ -119,7 +119,7 @@ def variables_get_the_parts_of_the_added_database() -> None:
 
 
 def sqlite_files_are_kept_in_a_volume() -> None:
-    project = Project({"app.py": FLASK + "sqlite3.connect('data/shop.db')", "data/shop.db": ""})
+    project = Project({"app.py": FLASK + "import sqlite3\nsqlite3.connect('data/shop.db')", "data/shop.db": ""})
     check(project.web["volumes"] == ["shop-data:.flotilla/data"], project.web)
     with sqlite3.connect(project.root / "data/shop.db") as uploaded:
         uploaded.execute("create table t (a)")
@@ -155,9 +155,18 @@ def an_embedded_front_end_calls_its_own_origin() -> None:
     check(any("VITE_API_URL=/v1 " in command for command in project.web["prepare"]), project.web)
 
 
+def a_server_gets_the_site_that_it_serves_from_outside_its_directory() -> None:
+    project = Project({"shop/app.py": "app = Flask(__name__, static_folder='../build')\nsqlite3.connect('a.db')", "shop/requirements.txt": "flask",
+                       "package.json": '{"scripts": {"build": "react-scripts build"}}', "public/index.html": ""})
+    web = project.web
+    check(list(project.services) == ["shop"] and web["dir"] == "." and web["run"].startswith("cd shop && "), project.services)
+    check(set(web["include"]) == {"shop/.flotilla", "build"} and web["volumes"] == ["shop-data:shop/.flotilla/data"], web)
+
+
 if __name__ == "__main__":
     with HOME:
         sys.exit(run_cases([each_framework_gets_a_production_server, the_asgi_application_is_found,
                             split_settings_name_their_variables_and_celery_gets_services, variables_get_the_parts_of_the_added_database,
                             sqlite_files_are_kept_in_a_volume, a_lock_file_comes_before_requirements, requirements_are_read_as_tools_save_them,
-                            a_python_that_cannot_be_supplied_is_reported, an_embedded_front_end_calls_its_own_origin]))
+                            a_python_that_cannot_be_supplied_is_reported, an_embedded_front_end_calls_its_own_origin,
+                            a_server_gets_the_site_that_it_serves_from_outside_its_directory]))
