@@ -80,6 +80,14 @@
       replace: [command, build/libs/, build/]
       add: {include: [target/quarkus-app, build/quarkus-app]}
       why: The build depends on Quarkus.
+      then:
+        - when: {libraries: 'smallrye.health'}
+          set: {health: /q/health/ready}
+          why: 'It depends on SmallRye Health, so {{health}} is its readiness probe.'
+        - when: {libraries: 'registry.prometheus'}
+          set: {metrics: /q/metrics}
+          add: {private_paths: /q/metrics}
+          why: 'It depends on the Prometheus registry of Micrometer, so {{metrics}} is scraped.'
     - when: is_inner
       unless: main_file
       set: {is_library: 'yes'}
@@ -166,13 +174,34 @@
             - when: {release: '{{jar_command}}'}
               set: {release: 'sh java.sh {{1}}{{launch}}{{3}}'}
 
+    - file: 'src/main/resources/{,config/}application-{prod,production}.{properties,yml,yaml}'
+      load: {production: '{{file}}'}
+      when: {file: 'application-([a-z]+)'}
+      set: {profile: '{{1}}', active: '{{settings}}'}
+      replace: [active, '^spring\.profiles\.active=(dev|development|local)$', '']
+      unless: {active: '^spring\.profiles\.active='}
+      set: {settings: "{{production}}\n{{settings}}"}
+      add: {env: 'SPRING_PROFILES_ACTIVE: {{profile}}'}
+      why: 'It has the profile {{profile}}, which is activated.'
     - when: {settings: '^spring\.application\.name=(\$\{[^:]*:)?([A-Za-z][A-Za-z0-9_.-]*)}?$'}
       set: {name: '{{2|name}}', registered_name: '{{2}}'}
       why: 'spring.application.name is {{registered_name}}, which is also its name in the registry, logs and traces.'
-    - unless: {libraries: 'starter.(web|jersey|data.rest|tomcat|jetty|undertow)|gateway|vaadin'}
+    - unless: {libraries: 'starter.(web|jersey|data.rest|tomcat|jetty|undertow)|gateway|vaadin|(config|admin|eureka).(starter.)?server'}
+      set: {has_no_web_server: 'yes'}
       when: {libraries: '(starter.(amqp|batch|quartz|kafka)|spring.kafka|cloud.stream)'}
       set: {worker: 'yes'}
       why: 'It depends on {{1}} and on no web server, so it is a worker.'
+    # Each of Spring's gRPC starters has its own property for the port.
+    - when: {libraries: 'grpc.(server.)?spring.boot.starter|starter.grpc.server'}
+      first:
+        - when: has_no_web_server
+          set: {protocol: h2, grpc_port: $PORT}
+          unset: worker
+          why: It depends on a gRPC server and on no web server, so its protocol is h2.
+        - set: {grpc_port: $PORT_GRPC}
+          add: {ports: grpc}
+          why: It depends on a gRPC server, which gets a port of its own.
+      add: {flags: '-Dspring.grpc.server.port={{grpc_port}} -Dgrpc.server.port={{grpc_port}} -Dgrpc.port={{grpc_port}}'}
     # Spring Boot does not start if it cannot open its log file.
     - first:
         - when: {settings: '^logging\.file\.(name|path)=(\./)?([A-Za-z0-9_-]+)/'}
@@ -184,12 +213,13 @@
 
     - file: {'src/main/resources/{,config/}application*.{properties,yml,yaml}': '(context|base)-?[pP]ath|servlet\.path|^management.*server[.:]'}
       set: {management_port: 'yes'}
+      add: {ports: management}
       why: '{{file}} can move Actuator away from /actuator, so Actuator gets a port of its own.'
     - when: {settings: '^(server\.(servlet\.)?context-?[pP]ath|spring\.webflux\.base-?[pP]ath)=(/[A-Za-z0-9_./-]+)$'}
       why: 'Its pages are below {{3}}, as {{1}} says.'
     # Spring Security may reject a probe, and old versions of Spring Boot have no readiness group.
     - when: {libraries: 'starter.actuator'}
-      unless: {management_port: '', worker: '', libraries: 'security|oauth2'}
+      unless: {management_port: '', worker: '', protocol: '', libraries: 'security|oauth2'}
       set: {health: /actuator/health/readiness, endpoints: health}
       add: {env: 'MANAGEMENT_ENDPOINT_HEALTH_PROBES_ENABLED: ''true'''}
       then:
@@ -267,7 +297,7 @@
         - add: {required: '{{variable}}'}
     # With an embedded database, the application starts without a server.
     - when: {libraries: '\b(h2|hsqldb|derby)\b'}
-      unless: {settings: '^spring\.datasource\.url=.*jdbc:(postgresql|mysql|mariadb)'}
+      unless: {settings: '^spring\.datasource\.url=(.*jdbc:(postgresql|mysql|mariadb)|\$\{[A-Z_]*})'}
       set: {has_own_database: 'yes'}
       why: It has an embedded database, whose data is lost with each instance.
 
@@ -275,6 +305,7 @@
 - when: {language: java, template: plain}
   set: {runtime: '{{jars}}/flotilla', support_dir: ''}
   add: {support: [prepare.sh, java.sh], bundle: 'sh .flotilla/prepare.sh - {{dir}}{{classes}} {{dir}}{{runtime}}', include: '{{runtime}}'}
+  then: [{when: {libraries: micronaut}, replace: [command, '-Dserver\.address=(.*) -Dserver', '-Dmicronaut.server.host=$HOST -Dmicronaut.server']}]
   set: {java_commands: command release}
   each: {java_commands: '([a-z]+)'}
   set: {key: '{{1}}'}

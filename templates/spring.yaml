@@ -5,7 +5,7 @@ run: >-
   {{*flags}}
   {{launch}}{{arguments}}
 {{?management_port}}# Actuator gets a port of its own, to which no route leads.
-{{?management_port}}ports: [management]
+ports: [{{ports|list}}]
 # Only the JAR is uploaded. Instances run in a read-only copy.
 dir: {{upload}}
 private_tmp: true

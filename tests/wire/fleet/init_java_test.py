@@ -147,6 +147,25 @@ def a_resource_that_is_opened_as_a_file_is_unpacked() -> None:
     check("META-INF" in done.stdout and done.stdout.endswith("-cp app a.Launcher\n"), done)
 
 
+def the_production_profile_is_activated() -> None:
+    files = {**SPRING, "src/main/resources/application-prod.yml": "shop.key: ${SHOP_KEY}"}
+    env = service_file({**files, SETTINGS: "spring.profiles.active=dev"})["env"]
+    check(env.get("SPRING_PROFILES_ACTIVE") == "prod" and env.get("SHOP_KEY") == "secret:shop/shop-key", env)
+    env = service_file({**files, SETTINGS: "spring.profiles.active=postgres,jpa"})["env"]
+    check("SPRING_PROFILES_ACTIVE" not in env, env)
+
+
+def dependencies_decide_the_port_and_the_probe() -> None:
+    service = service_file({**SPRING, "pom.xml": pom("spring-grpc-spring-boot-starter", "spring-boot-starter-actuator")})
+    check(service["protocol"] == "h2" and "grpc.server.port=$PORT " in service["run"] and "actuator" not in str(service["health"]), service)
+    service = service_file({**SPRING, "pom.xml": pom("grpc-server-spring-boot-starter", "spring-boot-starter-web")})
+    check(service["ports"] == ["grpc"] and "grpc.server.port=$PORT_GRPC " in service["run"], service)
+    service = service_file({"pom.xml": pom("quarkus-smallrye-health")})
+    check(service["health"]["ready"].get("get") == "/q/health/ready", service)
+    service = service_file({"pom.xml": pom("micronaut-http-server-netty"), **MAIN})
+    check("-Dmicronaut.server.host=$HOST -Dmicronaut.server.port=$PORT " in service["run"], service)
+
+
 def log_files_can_be_written() -> None:
     service = service_file({**SPRING, SETTINGS: "logging.file.name=shop.log",
                             "src/main/resources/logback.xml": "<configuration><file>logs/a.log</file></configuration>"})
@@ -155,7 +174,8 @@ def log_files_can_be_written() -> None:
 
 CASES = [a_service_has_the_dependencies_of_its_shared_modules, a_configuration_server_is_private_and_required,
          the_commands_of_a_procfile_find_their_files, a_project_without_spring_boot_gets_a_command_that_can_work,
-         a_newer_java_is_supplied_or_reported, a_resource_that_is_opened_as_a_file_is_unpacked, log_files_can_be_written]
+         a_newer_java_is_supplied_or_reported, a_resource_that_is_opened_as_a_file_is_unpacked, the_production_profile_is_activated,
+         dependencies_decide_the_port_and_the_probe, log_files_can_be_written]
 
 if __name__ == "__main__":
     with tempfile.TemporaryDirectory() as HOME:
