@@ -214,7 +214,10 @@ void canary_analysis_get_verdict(struct service_analysis_state *service,
             span_analysis_begin_step(service);
         }
         canary->step = (struct candidate_and_stable_counts){0};
-        canary->verdict = canary->verdict == ROLLOUT_FAIL ? ROLLOUT_FAIL : ROLLOUT_NO_DATA;
+        if (canary->verdict != ROLLOUT_FAIL) {
+            canary->verdict = ROLLOUT_NO_DATA;
+            buf_clear(&canary->reason);
+        }
         (void)update_canary_verdict(service);
     }
     ret_advice->verdict = canary->verdict;

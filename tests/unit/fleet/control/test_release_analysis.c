@@ -225,6 +225,19 @@ static void report_responses(uint32_t release, uint64_t attempts, uint64_t error
     the.listener->counted(the.listener, 1, SHOP, release, &counts);
 }
 
+static void the_result_of_a_step_does_not_outlast_it(void **state)
+{
+    (void)state;
+    (void)begin_canary_step();
+    report_responses(CANDIDATE, 100, 0);
+    assert_int_equal(pass_seconds(5), ROLLOUT_PASS);
+    assert_true(advice_of(SHOP).is_conclusive);
+    the.deployment.step_ms = 0; /* the next step waits for its instances */
+    const struct rollout_analysis_result advice = advice_of(SHOP);
+    assert_false(advice.is_conclusive);
+    assert_int_equal(advice.verdict_reason.len, 0);
+}
+
 static void an_outage_of_both_is_not_held_against_the_next_step(void **state)
 {
     (void)state;
@@ -542,6 +555,8 @@ int main(void)
         CASE(early_reports_give_the_same_rates),
         CASE(new_messages_do_not_count_as_a_backlog),
         CASE(the_queries_of_many_services_take_turns),
+        CASE(the_result_of_a_step_does_not_outlast_it),
+        CASE(an_outage_shows_in_few_answers_of_the_stable_release),
         CASE(an_outage_of_both_is_not_held_against_the_next_step),
         CASE(an_outage_shows_in_few_answers_of_the_stable_release),
         CASE(with_one_request_a_minute_errors_add_up_over_the_steps),
