@@ -139,14 +139,14 @@ def a_certificate_is_ordered_again_when_dns_changes() -> None:
     machines.run("ip", "addr", "add", "10.0.0.101/24", "dev", "br0")
     (ca.home / "hosts").write_text("10.0.0.101 late.example\n")
     point(late="10.0.0.252")
-    deploy("late", 0, {"STATUS": "200"})
+    deploy("late", 0, {"STATUS": "200"}, verify_route=True)
     # New settings start an order at once. After three failures, the next regular order is 125 s away.
     for count in range(1, 4):
         file = ca.write_gateway_file(node, [])
         file.write_text(file.read_text().replace("ops@", f"ops{count}@"))
         flotilla("gateway", "apply", "-f", file)
         wait_until("the order fails", lambda: node.log().count("host=late.example reason=acme_challenge_failed") >= count, 120, 0.1)
-    check("certificate: NOT ISSUED" in deploy("late", 0, {"STATUS": "200"}), "the missing certificate is not reported")
+    check("certificate: NOT ISSUED" in flotilla("deploy", node.home / "late.yaml", "--json"), "the missing certificate is not reported")
     machines.run("ip", "addr", "del", "10.0.0.101/24", "dev", "br0")
     node.on("ip", "addr", "add", "10.0.0.101/24", "dev", "eth0")
     point(late="10.0.0.101")
@@ -159,7 +159,7 @@ def a_cdn_that_does_not_use_https_is_reported() -> None:
     try:
         wait_until("the CDN listens", lambda: ":443 " in cluster.all[1].on("ss", "-ltn"))
         point(late=cluster.all[1].address)
-        out = deploy("late", 0, {"STATUS": "200"})
+        out = flotilla("deploy", node.home / "late.yaml")
     finally:
         cdn.kill()
         cdn.wait()

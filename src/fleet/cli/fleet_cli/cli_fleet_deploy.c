@@ -275,7 +275,21 @@ static bool has_earlier_pattern_of_host(const struct shape_list *route, size_t i
     return first < index;
 }
 
-/* Prints one URL for each host of the service. */
+static void print_url_description(const struct deploy_service_definition *s, struct buf *text)
+{
+    if (!s->work.options.json) {
+        cli_fleet_print_prefixed_lines(&s->work, "", buf_bytes(text));
+        return;
+    }
+    for (size_t at = 0, len = 0; at < text->len; at += len + 1) {
+        len = bytes_find(bytes_from(buf_bytes(text), at), '\n');
+        text_hide_controls(text->data + at, len);
+        (void)client_fail(&s->work.client, CLIENT_OK, "%.*s", (int)len,
+                          (const char *)text->data + at);
+    }
+}
+
+/* Prints one URL for each host of the service, and the state of its certificate. */
 static void print_service_urls(const struct deploy_service_definition *s,
                                const struct cli_route_urls *urls)
 {
@@ -288,7 +302,7 @@ static void print_service_urls(const struct deploy_service_definition *s,
             buf_printf(&text, "%s: ", s->name) == ERR_OK &&
             cli_route_urls_describe(urls, route->at[i].name, &text) == ERR_OK &&
             text.data[text.len - 1] == '\n') {
-            cli_fleet_print_prefixed_lines(&s->work, "", buf_bytes(&text));
+            print_url_description(s, &text);
         }
     }
     buf_done(&text);
@@ -330,9 +344,7 @@ static int print_and_check_urls(const struct deploy_command *d)
         if (urls.client == NULL) {
             cli_route_urls_open(&urls, &d->work->client);
         }
-        if (!is_json) {
-            print_service_urls(s, &urls);
-        }
+        print_service_urls(s, &urls);
         code = check_service_urls(s, &urls) == CLIENT_OK ? code : CLIENT_FAILED;
     }
     return code;
