@@ -113,15 +113,34 @@ function addBun(machine) {
   fs.cpSync(binary, path.join(BUILD, `node-${machine}/bun`), { dereference: true });
 }
 
-// In a monorepo, the server is below the top of the standalone directory, and the packages are at the top.
+// In a monorepo, the server is below the top of the standalone directory, and the packages are at the top. The release
+// has both at its top, so the links of pnpm get new targets.
 function assembleNext(app) {
   if (!fs.existsSync('.next/standalone')) {
     throw new Error('The build wrote no .next/standalone. Set output: "standalone" in the configuration of Next.js.');
   }
   const { relativeAppDir = '' } = JSON.parse(fs.readFileSync('.next/required-server-files.json', 'utf8'));
   const copy = (from, to) => fs.existsSync(from) && fs.cpSync(from, path.join(app, to), { recursive: true, verbatimSymlinks: true });
-  if (relativeAppDir) copy('.next/standalone/node_modules', 'node_modules');
-  copy(path.join('.next/standalone', relativeAppDir), '.');
+  const top = path.resolve('.next/standalone');
+  const server = path.join(top, relativeAppDir);
+  const place = (file) => path.join(app, path.relative(`${file}/`.startsWith(`${server}/`) ? server : top, file));
+  const copyTree = (file) => {
+    const status = fs.lstatSync(file);
+    if (status.isDirectory()) {
+      fs.mkdirSync(place(file), { recursive: true });
+      fs.readdirSync(file).map((name) => path.join(file, name)).filter((inner) => inner !== server).forEach(copyTree);
+    } else if (status.isSymbolicLink()) {
+      const target = path.resolve(path.dirname(file), fs.readlinkSync(file));
+      fs.symlinkSync(path.relative(path.dirname(place(file)), place(target)), place(file));
+    } else {
+      fs.copyFileSync(file, place(file));
+    }
+  };
+  if (server !== top) copyTree(top);
+  // The server's own packages replace those of the same name at the top.
+  const packages = (dir) => (fs.existsSync(dir) ? fs.readdirSync(dir) : []).flatMap((name) => (name.startsWith('@') ? packages(path.join(dir, name)) : path.join(dir, name)));
+  for (const own of packages(path.join(server, 'node_modules'))) fs.rmSync(place(own), { recursive: true, force: true });
+  copyTree(server);
   copy('.next/static', '.next/static');
   copy('public', 'public');
   for (const name of ['env.sh', 'gateway.cjs']) copy(`.flotilla/${name}`, `.flotilla/${name}`);

@@ -58,7 +58,7 @@
         - file: '{{lock_dir}}{package-lock,npm-shrinkwrap}.json'
           set: {manager: npm, install: ci --no-audit --no-fund --include=dev}
           # The first format is that of npm 6, which did not install peer dependencies.
-          then: [{no_file: {'{{file}}': '^packages\.'}, set: {install: '{{install}} --legacy-peer-deps'}}]
+          then: [{file: {'{{file}}': '^dependencies\.'}, no_file: {'{{file}}': '^packages\.'}, set: {install: '{{install}} --legacy-peer-deps'}}]
         - unset: file
           first:
             - when: {named: '^(yarn|bun)'}
@@ -185,6 +185,7 @@
 
     # Development servers and file watchers are replaced.
     - replace: [command, '\bNODE_ENV=dev(elopment)?', NODE_ENV=production]
+    - replace: [command, '\b((export|set) PORT=[0-9]+ *&& *|PORT=[0-9]+ +)', '']
     - when: {command: '\bnodemon .*(--exec|-x)[ =]+["'']?([^"'']*)["'']?(.*)'}
       set: {command: '{{2}}{{3}}'}
     - replace: [command, '\bnodemon( --inspect[^ ]*| -L| --legacy-watch| (-w|--watch|-e|--ext|-i|--ignore) [^ ]+)*( [^ -][^ ]*)$', 'node{{3}}']
@@ -194,6 +195,7 @@
     - when: {package: '{{has}}ts-node='}
       replace: [command, '\bnode ([^ ]*\.ts)$', 'ts-node {{1}}']
     - replace: [command, '\bnest start.*', node dist/main]
+    - replace: [command, '^(cp [^&]*&& *)*node (\./)?\.next/standalone/.*', next start]
     # The file .env is not uploaded, and Node.js would fail without it.
     - replace: [command, ' --(inspect[^ ]*|env-file[ =]\.env[^ ]*)', '']
     - add:
@@ -329,6 +331,8 @@
           set: {site: 'dist/{{1}}'}
         - when: {angular: '\.build\.options\.outputPath(\.base)?=([A-Za-z0-9_][A-Za-z0-9_/-]*)$'}
           set: {site: '{{2}}'}
+        - when: {package: '{{has}}@angular/cli=[~^]?([1-9]|1[01])\.', first_script: 'ng build$'}
+          set: {build_flags: --prod}
         - first:
             - when: {angular: '\.build\.options\.ssr\.entry='}
               set: {description: an Angular server, is_front_end: 'yes', command: 'node {{site}}/server/server.mjs'}
@@ -364,11 +368,14 @@
     - when: {build_script: 'expo export'}
       set: {description: an Expo application, site: dist, spa: 'true'}
     - when: {build_script: '\b(vite|parcel|webpack|rsbuild)\b'}
-      file: '{,src/,public/}index.html'
+      file: '{,src/,public/,app/}index.html'
       set: {description: 'a front end that is built with {{1}}', site: dist, spa: 'true'}
       then:
+        - when: {config: '^[[:blank:]]*root *: *["''](\./)?([A-Za-z0-9_][A-Za-z0-9_/-]*)["'']'}
+          set: {vite_root: '{{2}}/', site: '{{2}}/dist'}
         - when: {config: '(outDir *: *|(outDir|path) *: *(path\.)?(resolve|join)\(__dirname, *)["''](\./)?([A-Za-z0-9_.][A-Za-z0-9_./-]*)["'']'}
           set: {site: '{{6}}'}
+          then: [{unless: {'1': __dirname}, set: {site: '{{vite_root}}{{site}}'}}]
         - when: {build_script: '--(outDir|dist-dir)[ =](\./)?([A-Za-z0-9_.][A-Za-z0-9_./-]*)'}
           set: {site: '{{3}}'}
     - when: {file_server: ' (\./)?(build|dist|out|public|_site|www)\b'}
@@ -418,20 +425,20 @@
 
 # A server can serve the build output of a front end in another folder. The front end is then not a service.
 - when: {site: '^(build|dist|out)\b', dir: '^[A-Za-z0-9_/-]+$'}
-  add: {project.front_ends: '{{dir}}'}
+  add: {project.node_sites: '{{dir}}'}
   set: {'project.variables_of_{{dir}}': '{{build_variables}}', 'project.install_of_{{dir}}': '{{install_command}}'}
 
 - when: {language: node, command: ''}
   unless: [site, worker, is_front_end]
-  each: {project.front_ends: '^((.*/)?([^/]+)/)$'}
+  each: {project.node_sites: '^((.*/)?([^/]+)/)$'}
   set: {other: '{{1}}', other_folder: '{{3}}'}
   when: {source: '\b(static|sendFile|root|join|resolve)\b.*["''`/]{{other_folder}}["''/, ]+(build|dist|out)\b'}
   then:
-    - set: {front_end: '{{other}}', front_end_output: '{{other}}{{2}}', is_front_end: 'yes'}
+    - set: {served_site: '{{other}}', served_output: '{{other}}{{2}}', is_front_end: 'yes', builds_front_end: 'yes'}
       add: {project.served: '{{other}}'}
-      why: 'It serves {{front_end_output}}, so that front end is built with it.'
+      why: 'It serves {{served_output}}, so that front end is built with it.'
     - when: {build_script: '\b{{other_folder}}\b', 'project.variables_of_{{other}}': '(.*)'}
-      set: {builds_front_end: 'yes', build_variables: '{{1}}'}
+      set: {script_builds_site: 'yes', build_variables: '{{1}}'}
     - when: {'project.install_of_{{other}}': '(.*)'}
       unless: {build_script: '\bnpm (install|i|ci)\b'}
       add: {build: '{{1}}'}
@@ -461,7 +468,7 @@
     - when: build_command
       add: {own_build: '{{build_command}}'}
     - when: {dir: ., project.served: '^{{dir}}$'}
-      set: {is_library: 'yes', 'project.build_of_{{dir}}': '{{own_build}}'}
+      set: {is_library: 'yes', is_served_front_end: 'yes', 'project.build_of_{{dir}}': '{{own_build}}'}
     - when: in_workspace
       each: {package: '{{has}}([@A-Za-z0-9_./-]+)='}
       add: {group.dependencies: '{{2}}', own_dependencies: '{{2}}'}
@@ -505,8 +512,8 @@
   then:
     - when: {in_workspace: '', group.libraries: ''}
       add: {build: '{{group.libraries}}'}
-    - when: {front_end: '', 'project.build_of_{{front_end}}': '\`((.|\n)+)'}
-      unless: builds_front_end
+    - when: {served_site: '', 'project.build_of_{{served_site}}': '\`((.|\n)+)'}
+      unless: script_builds_site
       add: {build: '{{1}}'}
     - add: {build: '{{own_build}}'}
 
@@ -517,19 +524,30 @@
   load: {env_files: '.env{,.production}'}
   then:
     - each: {source: '\benv\.({{in_browser}})'}
-      add: {provided: '{{1}}'}
       unless: {env_files: '^{{1}} *='}
-      then: [{add: {build_inputs: '{{1}}'}}]
+      add: {build_inputs: '{{1}}'}
+    - load: {env_example: '.env{,.example,.sample}'}
+      each: {env_example: '^({{in_browser}})'}
+      add: {provided: '{{1}}'}
     - each: {source: 'import *\{([^}]*)} *from *["'']\$env/static/'}
       set: {imported: '{{1}}'}
       then: [{each: {imported: '([A-Z][A-Z0-9_]+)'}, add: {build_inputs: '{{1}}', provided: '{{1}}'}}]
+    # Auth.js reads these variables itself. The secret is generated as if the source named it.
+    - when: {libraries: '\.(next-auth|@auth/(sveltekit|express))='}
+      unless: site
+      add: {source: env.AUTH_SECRET, env: 'AUTH_TRUST_HOST: ''true''', provided: AUTH_TRUST_HOST}
+      then:
+        - when: {libraries: '\.next-auth=[~^]?[1-4]\.'}
+          add: {source: env.NEXTAUTH_SECRET}
+        - when: {project.host: '^[A-Za-z0-9.-]+$', libraries: '\.next-auth='}
+          add: {env: 'NEXTAUTH_URL: https://{{project.host}}', provided: NEXTAUTH_URL}
     - when: build_inputs
       add: {steps: 'The build of {{folder}} reads these variables, so export those that it needs before you deploy: {{build_inputs|list}}'}
     - each: {source: '(if *\(!process\.env\.([A-Z][A-Z0-9_]+)\) *\{?[[:space:]]*(throw|process\.exit)|getOrThrow(<[a-z]+>)?\(["'']([A-Z][A-Z0-9_]+))'}
       add: {required: '{{2}}{{5}}'}
     - each: {source: '\bprocess\.env\.([A-Z][A-Z0-9_]+)(!? *[,;)}]|!?$| as )'}
       set: {variable: '{{1}}'}
-      unless: {variable: '^(CI|DEBUG|PWD|TZ|NETLIFY|VERCEL|(NODE|NEXT|VERCEL|JEST|DEV|TEST)_.*)$'}
+      unless: {variable: '^({{in_browser}}|CI|DEBUG|PWD|TZ|PUBLIC_URL|NETLIFY|VERCEL|(NODE|NEXT|VERCEL|JEST|DEV|TEST)_.*)$'}
       add: {mentioned: '{{variable}}'}
     - when: {package: '^scripts\.((db:)?migrate(:up|:latest|:deploy)?|migration:run)=(.*)'}
       unless: [release, site, process]
@@ -550,7 +568,7 @@
         - when: {command: '\bbun '}
           set: {runtime_flag: ' --bun'}
         - add: {support: [prepare.cjs, env.sh, gateway.cjs], bundle: '{{cd}}node .flotilla/prepare.cjs{{runtime_flag}}'}
-        - when: {front_end: '', dir: '^(.+)/$'}
+        - when: {served_site: '', dir: '^(.+)/$'}
           set: {below: '{{1}}/', enter: 'cd {{1}} && ', upload: .}
         # A member of a workspace needs the packages at the top, so the whole workspace is uploaded.
         - when: {workspace: '', dir: '^{{workspace}}(.*)/$'}
@@ -583,8 +601,8 @@
               add: {outputs: ['{{2}}/build', '{{2}}/dist']}
         - each: {outputs: '(.+)'}
           add: {include: '{{below}}{{1}}'}
-        - when: front_end
-          add: {include: '{{front_end_output}}'}
+        - when: served_site
+          add: {include: '{{served_output}}'}
         - when: {build_script: 'next build'}
           add: {include: '{{below}}.next', writable: '{{below}}.next'}
         - when: {command: '\b(npm|yarn|pnpm) '}

@@ -73,6 +73,8 @@ def a_server_gets_a_production_command() -> None:
     rows: list[tuple[str, dict[str, str], str]] = [
         (package(start="nodemon --watch src --exec 'ts-node' src/a.ts"), {}, "ts-node src/a.ts"),
         (package("ts-node", dev="nodemon src/a.ts"), {}, "ts-node src/a.ts"), (package(start="node --env-file=.env a.js"), {}, "node a.js"),
+        (package(start="PORT=80 node a.js"), {}, "node a.js"),
+        (package(start="node .next/standalone/server.js", build="next build"), {}, "HOSTNAME=$HOST node server.js"),
         (package(start="pm2 start server.js -i max"), {}, "node server.js"), (package(), {"bun.lock": "", "index.ts": ""}, "bun index.ts"),
         (package("@remix-run/serve", build="remix vite:build"), {}, "remix-serve build/server/index.js"),
         (package("nuxt=^2.15", build="nuxt build"), {}, "nuxt start"), (package("next=^10.0", build="next build"), {}, "next start"),
@@ -95,6 +97,7 @@ def a_site_is_built_for_the_top_of_its_host() -> None:
         (package("react-scripts=4.0.0", more={"homepage": "/a"}, build="react-scripts build"), {}, "build",
          "NODE_OPTIONS=--openssl-legacy-provider PUBLIC_URL=/ npm run build"),
         (package("react-dev-utils", start="node scripts/start.js", build="node scripts/build.js"), {}, "build", "npm run build"),
+        (package(build="vite build"), {"src/index.html": "", "vite.config.js": "root: 'src',\noutDir: '../out'"}, "src/../out", "npm run build"),
         (package(start="sirv public", build="rollup -c"), {}, "public", "npm run build")]
     for text, files, output, build in rows:
         site = service_file({"package.json": text, **files})
@@ -105,7 +108,7 @@ def the_lock_file_selects_the_package_manager_and_its_version() -> None:
     named = {"package.json": package(more={"packageManager": "npm@10.0.0"}, start="node a.js")}
     for files, command in [({"yarn.lock": "__metadata:\n  version: 6\n"}, "cli-dist@3 yarn install --immutable"),
                            ({"pnpm-lock.yaml": "lockfileVersion: '6.0'"}, "pnpm@8 pnpm install --frozen-lockfile"),
-                           ({"bun.lock": ""}, "bun install --frozen-lockfile"), ({"package-lock.json": "{}"}, "--legacy-peer-deps"),
+                           ({"bun.lock": ""}, "bun install --frozen-lockfile"), ({"package-lock.json": '{"dependencies": {"a": "1"}}'}, "--legacy-peer-deps"),
                            ({**named, "yarn.lock": "", "package-lock.json": "{}"}, "npm ci ")]:
         check(command in service_file(SERVER | files)["prepare"][0], command)
 
@@ -141,6 +144,7 @@ def variables_are_connected_or_listed() -> None:
                                       "if (!process.env.MAIL_KEY) {\n throw 1 }\nprocess.env.COLOR || 'red'\nimport.meta.env.VITE_API"})
     env = effective(directory)["env"]
     check(env["PROD_DB_HOSTNAME"] == "db" and env["PROD_DB_PASSWORD"].endswith("db-password"), env)
+    check("AUTH_SECRET" in service_file({"package.json": package("next-auth", build="next build")})["env"], "Auth.js has no secret")
     check("secret set shop/mail-key" in output and '"env": MAIL_FROM\n' in output and "before you deploy: VITE_API\n" in output, output)
 
 
@@ -150,6 +154,15 @@ def sveltekit_gets_its_node_adapter() -> None:
     write(directory, {"node_modules/@sveltejs/kit/package.json": '{"version": "2.0.0"}', f"{adapter}/index.js": "console.log('the adapter ran')"})
     build = effective(directory)["prepare"][1].replace("npm run build", "node svelte.config.mjs")
     check("the adapter ran" in shell(directory, build).stdout, build)
+
+
+def the_links_of_a_standalone_server_stay_valid() -> None:
+    directory = init({"package.json": package(build="next build")})[0]
+    write(directory, {".next/required-server-files.json": '{"relativeAppDir": "apps/web"}', ".next/standalone/node_modules/.pnpm/next/index.js": "",
+                      ".next/standalone/apps/web/server.js": "require('next')", ".next/standalone/apps/web/node_modules/other": ""})
+    (directory / ".next/standalone/apps/web/node_modules/next").symlink_to("../../../node_modules/.pnpm/next")
+    shell(directory, "node .flotilla/prepare.cjs --next", FLOTILLA_ARCHITECTURES="other", NODEJS_ORG_MIRROR="file:///absent")
+    check((directory / ".flotilla/build/app/node_modules/next/index.js").exists(), "the link is broken")
 
 
 def a_newer_node_is_supplied_or_reported() -> None:
@@ -177,7 +190,8 @@ def a_newer_node_is_supplied_or_reported() -> None:
 
 CASES = [a_server_gets_a_production_command, a_site_is_built_for_the_top_of_its_host, the_lock_file_selects_the_package_manager_and_its_version,
          a_server_gets_the_front_end_that_it_serves, shared_packages_are_built_in_the_order_of_their_dependencies, the_applications_of_nx_are_services,
-         variables_are_connected_or_listed, sveltekit_gets_its_node_adapter, a_newer_node_is_supplied_or_reported]
+         variables_are_connected_or_listed, sveltekit_gets_its_node_adapter, the_links_of_a_standalone_server_stay_valid,
+         a_newer_node_is_supplied_or_reported]
 
 if __name__ == "__main__":
     with tempfile.TemporaryDirectory() as HOME:
