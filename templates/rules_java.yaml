@@ -102,7 +102,7 @@
       unless: command
       set: {description: a Gradle project, template: plain.yaml, ignore: ', .gradle'}
       default: {command: 'java -Dserver.address=$HOST -Dserver.port=$PORT -cp "$(echo build/install/*/lib)/*" {{2}}'}
-      add: {group.tasks: ' installDist', include: build/install}
+      add: {group.tasks: 'installDist', include: build/install}
       why: The plugin "application" names the main class.
     - when: {pom: '^project\.packaging=war$'}
       unless: command
@@ -116,7 +116,7 @@
         description: a Maven project
         template: plain.yaml
         command: java -Dserver.address=$HOST -Dserver.port=$PORT -cp 'target/classes:target/dependency/*' {{main_class}}
-      add: {group.tasks: ' dependency:copy-dependencies -DincludeScope=runtime', include: [target/classes, target/dependency]}
+      add: {group.tasks: 'dependency:copy-dependencies -DincludeScope=runtime', include: [target/classes, target/dependency]}
       why: 'The build makes no JAR that contains the dependencies, so {{main_class}} runs with a class path.'
     - file: 'src/main/**/*.{java,kt,groovy}'
       unless: {command: '', build_files: 'shade|shadow|assembly|micronaut|vertx-maven|[mM]ain[._-]?[cC]lass'}
@@ -132,7 +132,7 @@
           first:
             - when: {gradle: 'shadow'}
               replace: [command, '\*', '*-all']
-              add: {group.tasks: ' shadowJar'}
+              add: {group.tasks: 'shadowJar'}
             - when: {pom: 'descriptorRef=jar-with-dependencies'}
               unless: {pom: 'appendAssemblyId=false'}
               replace: [command, '\*', '*-jar-with-dependencies']
@@ -140,8 +140,8 @@
           set: {ignore: ', .gradle, ''*-plain.jar'''}
 
 - when: {language: java}
-  set: {java_build: '{{java_build}}{{group.tasks}}', versions: '{{pom}}{{gradle}}{{parents}}'}
-  replace: [java_build, '\n', '']
+  set: {java_build: '{{java_build}} {{group.tasks}}', versions: '{{pom}}{{gradle}}{{parents}}'}
+  replace: [java_build, '\n', ' ']
   add: {build: '{{java_build}}'}
   when: {versions: '(properties\.(java\.version|maven\.compiler\.(release|target))=|JavaLanguageVersion\.of\(|JavaVersion\.VERSION_)(1[89]|[2-9][0-9])\b'}
   add: {steps: 'Build with JDK {{4}} or later, for example by setting JAVA_HOME. The release gets a Java runtime from that JDK'}

@@ -111,11 +111,11 @@ def the_commands_of_a_procfile_find_their_files() -> None:
 
 def a_project_without_spring_boot_gets_a_command_that_can_work() -> None:
     service = service_file({"pom.xml": pom(), **MAIN})
-    check(service["run"].endswith("-cp 'target/classes:target/dependency/*' shop.Main") and "copy-dependencies" in service["prepare"][0], service)
+    check(service["run"].endswith("-cp 'target/classes:target/dependency/*' shop.Main") and " package dependency:copy-dependencies " in service["prepare"][0], service)
     service = service_file({"pom.xml": pom(more="<build>maven-shade-plugin</build>"), **MAIN})
     check(service["run"].endswith("target/*.jar") and "original-*.jar" in service["ignore"], service)
     service = service_file({"build.gradle": "id 'com.gradleup.shadow'", **MAIN})
-    check(service["run"].endswith("build/libs/*-all.jar") and service["prepare"][0].endswith("shadowJar"), service)
+    check(service["run"].endswith("build/libs/*-all.jar") and service["prepare"][0].endswith(" assemble shadowJar"), service)
     output = init({"build.gradle": "id 'java'", **MAIN}, code=1)[1]
     check("no executable JAR" in output, output)
 
