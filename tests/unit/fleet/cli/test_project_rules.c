@@ -12,11 +12,11 @@ static struct arena arena;
 static const char *table;
 static size_t patterns;
 
-static bool is_one_of(struct bytes name, const char *words)
+static bool is_one_of(struct bytes name, const char *names)
 {
     char word[32];
     (void)snprintf(word, sizeof(word), " %.*s ", BYTES_PRINT(name));
-    return strstr(words, word) != NULL;
+    return strstr(names, word) != NULL;
 }
 
 /* Each placeholder stands for a letter. */
