@@ -285,13 +285,15 @@
       set: {description: a Nuxt or Nitro project, is_front_end: 'yes', outputs: .output}
       replace: [command, '^nux[ti] start$', node .output/server/index.mjs]
       default: {command: node .output/server/index.mjs}
+      then: [{when: {config: '\bpreset *:'}, set: {build_variables: '{{build_variables}}NITRO_PRESET=node-server '}}]
     - when: {config: '@sveltejs/adapter-static'}
+      unless: {config: '@sveltejs/adapter-node'}
       set: {description: a static SvelteKit site, site: build}
       then:
         - when: {config: '\bpages *: *["'']([A-Za-z0-9_][A-Za-z0-9_/-]*)["'']'}
           set: {site: '{{1}}'}
-        - when: {config: '\bfallback *: *["'']index\.html'}
-          set: {spa: 'true'}
+        - when: {config: '\bfallback *: *["'']((index|200|app|fallback)\.html)'}
+          set: {spa: 'true', bundle: '{{cd}}{ test -f {{site}}/index.html || cp {{site}}/{{1}} {{site}}/index.html; }'}
     - when: {config: '@sveltejs/adapter-(node|auto|vercel|netlify)'}
       set: {description: a SvelteKit project, is_front_end: 'yes'}
       add: {env: ['PROTOCOL_HEADER: x-forwarded-proto', 'HOST_HEADER: x-forwarded-host']}

@@ -85,6 +85,8 @@ def a_server_gets_a_production_command() -> None:
     check("npx tsc" in compiled["prepare"], compiled)
     prisma = service_file({"package.json": package("prisma", build="next build"), "prisma/schema.prisma": "", "prisma/migrations/a": ""})
     check(prisma["release"].endswith("prisma migrate deploy") and {"node_modules", ".next"} <= set(prisma["include"]), prisma)
+    nuxt = service_file({"package.json": package("nuxt", build="nuxt build"), "nuxt.config.ts": "nitro: {preset: 'vercel'}"})
+    check("NITRO_PRESET=node-server npm run build" in nuxt["prepare"], nuxt)
     astro = {"package.json": package("astro", build="astro build"), "astro.config.mjs": "import '@astrojs/vercel'\noutput: 'server'"}
     check("astro add node" in init(astro, 1)[1], "a server for another platform became a static site")
 
@@ -98,6 +100,8 @@ def a_site_is_built_for_the_top_of_its_host() -> None:
          "NODE_OPTIONS=--openssl-legacy-provider PUBLIC_URL=/ npm run build"),
         (package("react-dev-utils", start="node scripts/start.js", build="node scripts/build.js"), {}, "build", "npm run build"),
         (package(build="vite build"), {"src/index.html": "", "vite.config.js": "root: 'src',\noutDir: '../out'"}, "src/../out", "npm run build"),
+        (package(build="vite build"), {"svelte.config.js": "'@sveltejs/adapter-static'\nfallback: '200.html'"}, "build",
+         "{ test -f build/index.html || cp build/200.html build/index.html; }"),
         (package(start="sirv public", build="rollup -c"), {}, "public", "npm run build")]
     for text, files, output, build in rows:
         site = service_file({"package.json": text, **files})
@@ -124,7 +128,7 @@ def a_server_gets_the_front_end_that_it_serves() -> None:
 
 
 def shared_packages_are_built_in_the_order_of_their_dependencies() -> None:
-    chain = {"a": ["b"], "b": ["c"], "c": ["d"], "d": []}
+    chain: dict[str, list[str]] = {"a": ["b"], "b": ["c"], "c": ["d"], "d": []}
     service = service_file({"package.json": '{"workspaces": ["*"]}', "web/package.json": package("a", start="node a.js"),
                             **{f"{name}/package.json": package(*needs, more={"name": name}, build="tsc") for name, needs in chain.items()}})
     check([line.split()[1] for line in service["prepare"][1:]] == ["d", "c", "b", "a", "web"], service)
