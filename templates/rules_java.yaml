@@ -194,6 +194,8 @@
     # Each of Spring's gRPC starters has its own property for the port.
     - when: {libraries: 'grpc.(server.)?spring.boot.starter|starter.grpc.server'}
       first:
+        - when: [worker, has_procfile]
+          set: {grpc_port: '0'}
         - when: has_no_web_server
           set: {protocol: h2, grpc_port: $PORT}
           unset: worker
@@ -212,6 +214,7 @@
       add: {writable: '{{2}}'}
 
     - file: {'src/main/resources/{,config/}application*.{properties,yml,yaml}': '(context|base)-?[pP]ath|servlet\.path|^management.*server[.:]'}
+      unless: worker
       set: {management_port: 'yes'}
       add: {ports: management}
       why: '{{file}} can move Actuator away from /actuator, so Actuator gets a port of its own.'

@@ -1,6 +1,6 @@
 run: >-
 {{?listens}}  sh java.sh -Dserver.address=$HOST -Dserver.port=$PORT
-{{?worker}}  sh java.sh -Dserver.address=127.0.0.1 -Dserver.port=0
+{{?worker}}  sh java.sh -Dserver.address=127.0.0.1 -Dserver.port=0 -Dmanagement.server.port=-1
 {{?management_port}}  -Dmanagement.server.address=$HOST -Dmanagement.server.port=$PORT_MANAGEMENT
   {{*flags}}
   {{launch}}{{arguments}}

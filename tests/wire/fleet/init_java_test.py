@@ -99,8 +99,8 @@ def a_configuration_server_is_private_and_required() -> None:
 
 
 def the_commands_of_a_procfile_find_their_files() -> None:
-    web, mail = service_file({**SPRING, "Procfile": "web: ./mvnw spring-boot:run\nrelease: java -jar target/a.jar migrate\n"
-                                                    "mail: java -jar target/a.jar mail"})["services"].values()
+    procfile = "web: ./mvnw spring-boot:run\nrelease: java -jar target/a.jar migrate\nmail: java -jar target/a.jar mail"
+    web, mail = service_file({**SPRING, "Procfile": procfile, SETTINGS: "management.server.port=9000"})["services"].values()
     check(web["run"].endswith("-jar app.jar") and web["release"] == "sh java.sh -jar app.jar migrate", web)
     check(mail["run"].endswith("-jar app.jar mail") and "$PORT" not in mail["run"], mail)
     service = service_file({**SPRING, "Procfile": "web: java -jar target/a.jar\nrelease: java -cp target/classes Migrate"})
