@@ -101,7 +101,7 @@ def find_upload(name):
 def media_middleware(get_response):
     """Serves the files at MEDIA_URL. A project with any view below MEDIA_URL may check permissions there, so it gets no files served."""
     from django.conf import settings
-    from django.urls import is_valid_path, re_path
+    from django.urls import Resolver404, re_path, resolve
     from django.views.static import serve
 
     prefix = project.MEDIA_URL.strip("/")
@@ -113,9 +113,14 @@ def media_middleware(get_response):
         logging.getLogger(__name__).warning("The project has the route %s below MEDIA_URL, so only its views serve uploads.", own_routes[0])
     urls.urlpatterns = [re_path(rf"^{re.escape(prefix)}/([\s\S]+)", lambda request, name: serve(request, name, find_upload(name))), *urls.urlpatterns]
 
+    def route_of(path):
+        try:
+            return resolve(path).route
+        except Resolver404:
+            return None
+
     def has_own_view(name):
-        own, catch_all = is_valid_path(f"/{prefix}/{name}"), is_valid_path(f"/flotilla-unknown/{name}")
-        return own_routes or (own and not (catch_all and catch_all.route == own.route))
+        return own_routes or route_of(f"/{prefix}/{name}") not in (None, route_of(f"/flotilla-unknown/{name}"))
 
     def middleware(request):
         name = request.path_info.removeprefix(f"/{prefix}/")

@@ -10,12 +10,14 @@ from __future__ import annotations
 import argparse
 import filecmp
 import importlib.metadata
+import json
 import os
 import pathlib
 import re
 import shutil
 import subprocess
 import sys
+import urllib.parse
 
 BUILD = pathlib.Path(".flotilla/build")
 VENDOR = BUILD / "vendor"
@@ -121,9 +123,18 @@ def read_requirements(path: pathlib.Path) -> str:
     return re.sub(r"^(?:-r|--requirement)[ =]*([^\s:]+)(?!\S)", lambda line: read_requirements(path.parent / line[1]), text, flags=re.M)
 
 
-def export(*command: object) -> str:
-    output_of(*command, "--without-hashes", "--output", BUILD / "requirements.txt")
-    return read(BUILD / "requirements.txt")
+def read_pdm_lock() -> str:
+    """Returns the packages of the default group. PDM itself is not needed for that."""
+    lines = []
+    for package in read("pdm.lock").split("[[package]]")[1:]:
+        fields = {key: json.loads(value) for key, value in re.findall(r'^(\w+) = (".*")$', package, re.M)}
+        groups = re.search(r"^groups = \[[^]]*", package, re.M)
+        source = (f"git+{fields['git']}@{fields['revision']}" if "git" in fields else
+                  pathlib.Path(fields["path"]).resolve().as_uri() if "path" in fields else fields.get("url"))
+        source = source and source + (f"#subdirectory={fields['subdirectory']}" if "subdirectory" in fields else "")
+        if not groups or '"default"' in groups[0]:
+            lines.append(fields["name"] + (f" @ {source}" if source else f"=={fields['version']}") + (f" ; {fields['marker']}" if "marker" in fields else ""))
+    return "".join(f"{line}\n" for line in dict.fromkeys(lines))
 
 
 def find_requirements(uv: str) -> str:
@@ -136,9 +147,11 @@ def find_requirements(uv: str) -> str:
         # The paths of a workspace's other members start at the lock file.
         return re.sub(r"^\.[^\s;]*", lambda path: (lock.parent / path[0]).resolve().as_uri(), text, flags=re.M)
     if os.path.exists("poetry.lock") or (not files and "[tool.poetry.dependencies]" in pyproject):
-        return export(uv, "tool", "run", "--with", "poetry-plugin-export", "poetry", "export")
+        output_of(uv, "tool", "run", "--with", "poetry-plugin-export", "poetry", "export", "--without-hashes",
+                  "--output", BUILD / "requirements.txt")
+        return read(BUILD / "requirements.txt")
     if os.path.exists("pdm.lock"):
-        return export(uv, "tool", "run", "pdm", "export", "--prod")
+        return read_pdm_lock()
     if os.path.exists("Pipfile.lock"):
         return output_of(uv, "tool", "run", "pipenv", "requirements")
     if files:
@@ -165,6 +178,8 @@ def make_portable(text: str, omitted: list[str]) -> str:
     """Returns requirements that need no file of this machine. PostgreSQL's drivers get the builds that include libpq."""
     text = re.sub(r"^(-e|--editable)[ =]+", "", text.replace("\\\n", " "), flags=re.M)
     text = re.sub(rf"^({'|'.join(FOREIGN_PACKAGES + omitted)})(?![\w.-]).*", "", text, flags=re.M | re.I)
+    # In a Conda environment, "pip freeze" names the directories in which the packages were built.
+    text = re.sub(r"^([\w.-]+) @ file://(/\S+)", lambda line: line[0] if os.path.exists(urllib.parse.unquote(line[2].split("#")[0])) else line[1], text, flags=re.M)
     text = re.sub(r"^psycopg2(?![\w.-])(.*?)(--hash.*)?$", r"psycopg2-binary\1", text, flags=re.M | re.I)
     text = re.sub(r"^psycopg[-_]c(?![\w.-]).*", "", text, flags=re.M | re.I)
     return re.sub(r"^psycopg(?![\w.-])(?:\[(.*?)])?", lambda line: f"psycopg[binary{',pool' * ('pool' in (line[1] or ''))}]", text, flags=re.M | re.I)
@@ -177,13 +192,20 @@ def install(uv: str, extra: list[str], version: str, machine: str, python: objec
     target = VENDOR / f"{version}-{machine}"
     target.mkdir(exist_ok=True)
     command = [uv, "pip", "install", "--quiet", "--python", python, "--python-version", version, "--python-platform",
-               f"{machine}-manylinux_2_34", "--target", target, "--requirements", BUILD / "requirements.txt", *extra]
-    done = first = run(*command)
+               f"{machine}-manylinux_2_34", "--target", target]
+    requirements = ["--requirements", BUILD / "requirements.txt", *extra]
+    done = first = run(*command, *requirements)
     # A file that pins every package is a lock file. It is obeyed even if one package asks for another version of the next.
     if "No solution" in done.stderr and all("==" in line for line in re.findall(r"^\w.*", read(BUILD / "requirements.txt"), re.M)):
-        done = run(*command, "--overrides", BUILD / "requirements.txt")
+        done = run(*command, *requirements, "--overrides", BUILD / "requirements.txt")
         if done.returncode == 0:
             print(f"Warning: the pinned versions contradict each other, and are installed as they are.\n{first.stderr.strip()}")
+    # Older packages expect pkg_resources, which every virtual environment once had, and which setuptools has dropped.
+    if done.returncode == 0 and not (target / "pkg_resources").exists() and any(
+            re.search(r"^(import|from) pkg_resources\b", read(path), re.M) for path in target.glob("*/*.py") if path.parent.name != "setuptools"):
+        done = run(*command, "setuptools<81")
+    if (target / "gunicorn").is_dir() and not (target / "gunicorn/__main__.py").exists():  # before version 20.1
+        (target / "gunicorn/__main__.py").write_text("from gunicorn.app.wsgiapp import run\nrun()\n")
     if done.returncode != 0:
         shutil.rmtree(target)
     return (done.stderr.strip() or "uv failed.") if done.returncode != 0 else ""
@@ -265,7 +287,7 @@ def bundle_python(prefix: pathlib.Path, version: str, machine: str) -> None:
 def supply_python(uv: str, extra: list[str], versions: list[str], machine: str) -> bool:
     """Adds the first of the versions that the packages can be installed for to the release."""
     for version in dict.fromkeys(versions):
-        prefix = find_python(uv, version, machine) if minor(version) >= max(8, minor(oldest_version())) else None
+        prefix = find_python(uv, version, machine) if minor(version) >= max(9, minor(oldest_version())) else None
         if prefix is None:
             continue
         if error := install(uv, extra, version, machine, prefix / f"bin/python{version}" if machine == LOCAL_MACHINE else sys.executable):

@@ -92,17 +92,28 @@
       set: {variable: '{{3}}'}
       unless: {settings: '\b{{variable}}=\(|(setdefault\(["'']{{variable}}["''])|["'']{{variable}}["''] in '}
       add: {read: '{{variable}}'}
+    - each: {unconditional: '(getenv|environ\.get)\(["'']([A-Z][A-Z0-9_]*)["'']\)\.[a-z]|int\(os\.(getenv|environ\.get)\(["'']([A-Z][A-Z0-9_]*)["'']\)\)'}
+      add: {read: '{{2}}{{4}}'}
     - when: {settings: 'COMPRESS_OFFLINE *= *True'}
       set: {compress: ' && python3 {{manage}} compress --verbosity 0'}
     - set: {description: a Django project, template: django.yaml, with: ' --with django gunicorn whitenoise'}
       add: {support: flotilla_settings.py, provided: [SECRET_KEY, ALLOWED_HOSTS, DJANGO_SETTINGS_MODULE]}
       unless: process
       default: {release: 'python3 {{manage}} migrate --no-input'}
-    - when: {libraries: '\b([cC]hannels|[dD]aphne)\b', settings: '^ASGI_APPLICATION *= *["'']([A-Za-z0-9_.]+)\.({{identifier}})["'']'}
+    - when: {libraries: '\b([cC]hannels|[dD]aphne|[uU]vicorn)\b'}
       unless: command
-      set: {application: '{{1}}:{{2}}', with: '{{with}} uvicorn websockets', command: '{{uvicorn}}'}
+      first:
+        - when: {settings: '^ASGI_APPLICATION *= *["'']([A-Za-z0-9_.]+)\.({{identifier}})["'']'}
+          set: {application: '{{1}}:{{2}}'}
+        - when: {wsgi: '^([A-Za-z0-9_.]+)\.wsgi$'}
+          set: {package_name: '{{1}}', package_path: '{{1}}'}
+          replace: [package_path, '\.', /]
+          file: {'{{root}}{{package_path}}/asgi.py': 'setdefault\(["'']DJANGO_SETTINGS_MODULE'}
+          set: {application: '{{package_name}}.asgi:application'}
+      when: application
+      set: {with: '{{with}} uvicorn websockets', command: '{{uvicorn}}'}
       add: {support: flotilla_asgi.py}
-      why: It uses Channels, so Uvicorn serves its ASGI application.
+      why: It depends on Channels or an ASGI server, so Uvicorn serves its ASGI application.
 
 # Other frameworks
 - when: {language: python}
@@ -128,7 +139,11 @@
           set: {asgi: '{{1}}'}
         - file: {'{{inner}}{main,app,asgi,__init__,*}.py': '{{factory}}'}
           set: {asgi: '{{1}}()'}
-        - unset: asgi
+        - when: {inner: .}
+          file: {'*/*/{main,app}.py': '{{assigns}}{{framework}}\('}
+          set: {deeper: '{{1}}'}
+          unless: {file: '{{project.not_modules}}'}
+          set: {asgi: '{{deeper}}'}
       when: asgi
     - file: {'{{inner}}{index,app,main,*}.py': '{{assigns}}Dash\('}
       set: {framework: Dash, wsgi: '{{1}}.server'}
@@ -346,6 +361,10 @@
       set: {driver: ' psycopg2-binary', database: postgres}
       add: {derived: 'DATABASE_DRIVER: postgresql+psycopg2'}
       then: [{when: {source: create_async_engine}, set: {driver: ' asyncpg'}, replace: [derived, '\+psycopg2', +asyncpg]}]
+      first: [{when: {with: .}}, {when: extra}, {set: {extra: ' --with'}}]
+    # Celery's transport for Redis needs a package that only celery[redis] declares.
+    - when: {libraries: ['\b[cC]elery\b', '\bredis\b']}
+      set: {driver: '{{driver}} packaging'}
       first: [{when: {with: .}}, {when: extra}, {set: {extra: ' --with'}}]
     - when: {libraries: '\b[uU][wW][sS][gG][iI]\b'}
       unless: {command: uwsgi, source: '^(import|from) uwsgi'}

@@ -22,11 +22,13 @@ MANAGE = "os.environ.setdefault('DJANGO_SETTINGS_MODULE', 'config.settings.local
 UV = """#!/bin/sh
 case "$*" in
 python*) exit 1 ;;
-*--output*) for last; do :; done; case "$*" in *pdm*) echo by-pdm ;; *) echo by-poetry ;; esac >"$last" ;;
+*--output*) for last; do :; done; echo by-poetry >"$last" ;;
 *pipenv*) echo by-pipenv ;;
 export*) echo by-uv ;;
 *--overrides*) ;;
-*) if grep -q conflict .flotilla/build/requirements.txt; then echo No solution found >&2; exit 1; fi ;;
+*setuptools*) touch added-setuptools ;;
+*) if grep -q conflict .flotilla/build/requirements.txt; then echo No solution found >&2; exit 1; fi
+   [ ! -d old ] || cp -R old/. .flotilla/build/vendor/3.*/ ;;
 esac
 """
 
@@ -76,7 +78,8 @@ def each_framework_gets_a_production_server() -> None:
         ({"app.py": "app = dash.Dash(__name__)"}, """gunicorn 'pkgutil:resolve_name("app:app.server")' """),
         ({"app.py": "import gradio as gr\ndemo.launch()"}, "GRADIO_SERVER_PORT=$PORT python3 app.py"),
         ({"manage.py": MANAGE, "Procfile": "web: python manage.py runserver"}, "-m gunicorn "),
-        ({"manage.py": MANAGE, "requirements.txt": "channels", "config/settings/base.py": "ASGI_APPLICATION = 'config.asgi.app'"}, "-m uvicorn ")]
+        ({"manage.py": MANAGE, "requirements.txt": "channels", "config/settings/base.py": "ASGI_APPLICATION = 'config.asgi.app'"}, "-m uvicorn "),
+        ({"manage.py": MANAGE, "requirements.txt": "uvicorn", "config/wsgi.py": "", "config/asgi.py": MANAGE}, "-m uvicorn ")]
     for files, command in rows:
         check(command in (actual := Project(files).web["run"]), (files, actual))
 
@@ -85,6 +88,7 @@ def the_asgi_application_is_found() -> None:
     rows: list[tuple[dict[str, str | bytes], str, str]] = [
         ({"app.py": "app = Litestar([index])"}, "app:app", ".flotilla"),
         ({"src/shop/app.py": "def create_app() -> FastAPI:\n    return FastAPI()"}, "shop.app:create_app()", ".flotilla:src"),
+        ({"shop/web/main.py": "api = FastAPI()", "requirements.txt": ""}, "shop.web.main:api", ".flotilla"),
         ({"src/main.py": "from src.db import x\napp = FastAPI()"}, "src.main:app", ".flotilla:src"),
         ({"app/main.py": "from routers import users\napp = FastAPI()", "app/routers/users.py": ""}, "main:app", ".flotilla:app")]
     for files, application, path in rows:
@@ -99,12 +103,13 @@ def split_settings_name_their_variables_and_celery_gets_services() -> None:
         "config/settings/base.py": "DATABASES = {'default': env.db('DATABASE_URL')}\nCELERY_BEAT_SCHEDULE = {}",
         "config/settings/local.py": "A = env('ONLY_LOCAL')\nB = 'sqlite'",
         "config/settings/production.py": "SECRET_KEY = env('DJANGO_SECRET_KEY')\nMAIL = {\n    'KEY': env('MAIL_KEY'),\n}\n"
-                                         "A = env('HAS_DEFAULT', default=1)\nif A:\n    B = os.environ['CONDITIONAL']"})
+                                         "PORT_A = int(os.getenv('MAIL_PORT'))\nA = env('HAS_DEFAULT', default=1)\nif A:\n    B = os.environ['CONDITIONAL']"})
     required = [line.split()[-5] for line in project.report.splitlines() if "required variable" in line]
-    check(set(required) == {"MAIL_KEY:"} and "add postgres" in project.report and "add redis" in project.report, project.report)
+    check(set(required) == {"MAIL_KEY:", "MAIL_PORT:"} and "add postgres" in project.report and "add redis" in project.report, project.report)
     check(project.web["env"]["DJANGO_SECRET_KEY"] == "from:SECRET_KEY" and "--without uwsgi" in project.web["prepare"][0], project.web)
     worker, beat = project.services["shop-worker"], project.services["shop-beat"]
     check("--app config.celery_app:app worker" in worker["run"] and not worker.get("release") and project.web["release"], worker)
+    check(worker["health"]["ready"]["run"] and "ready" not in project.web["health"], "a worker that fails while it starts would be stable")
     check(" beat " in beat["run"] and beat["listen"] == "none" and beat["env"]["CELERY_BROKER_URL"] == "from:REDIS_URL", beat)
 
 
@@ -129,18 +134,26 @@ def sqlite_files_are_kept_in_a_volume() -> None:
 
 
 def a_lock_file_comes_before_requirements() -> None:
-    for lock, tool in [("uv.lock", "uv"), ("poetry.lock", "poetry"), ("pdm.lock", "pdm"), ("Pipfile.lock", "pipenv")]:
+    for lock, tool in [("uv.lock", "uv"), ("poetry.lock", "poetry"), ("Pipfile.lock", "pipenv")]:
         check(Project({"app.py": FLASK, "requirements.txt": "flask", lock: ""}).requirements() == [f"by-{tool}"], lock)
+    pdm = "".join(f'[[package]]\nname = "{name}"\nversion = "1"\ngroups = ["{name}"]\n' for name in ("default", "dev"))
+    check(Project({"app.py": FLASK, "requirements.txt": "flask", "pdm.lock": pdm}).requirements() == ["default==1"], "pdm.lock")
 
 
 def requirements_are_read_as_tools_save_them() -> None:
-    frozen = Project({"app.py": FLASK, "requirements.txt": "Flask==3.0\r\npywin32==1\r\npsycopg2==2.9\r\n".encode("utf-16")})
-    check(frozen.requirements() == ["Flask==3.0", "psycopg2-binary==2.9"], frozen.requirements())
+    frozen = Project({"app.py": FLASK, "requirements.txt": "Flask==3.0\r\npywin32==1\r\npsycopg2==2.9\r\nsix @ file:///absent\r\n".encode("utf-16")})
+    check(frozen.requirements() == ["Flask==3.0", "psycopg2-binary==2.9", "six"], frozen.requirements())
     split = Project({"app.py": FLASK, "requirements/base.txt": "flask", "requirements/production.txt": "-r base.txt\npsycopg[c]==3.2"})
     check(split.requirements() == ["flask", "psycopg[binary]==3.2"], split.requirements())
     pipfile = Project({"app.py": FLASK, "Pipfile": '[packages]\nflask = "*"\na = {extras = ["b"], version = ">=1"}\n[dev-packages]\nc = "*"'})
     check(pipfile.requirements() == ["flask", "a[b]>=1"], pipfile.requirements())
     check("contradict" in Project({"app.py": FLASK, "requirements.txt": "conflict==1"}).prepare(), "the pins were not obeyed")
+
+
+def old_packages_get_what_they_expect() -> None:
+    project = Project({"app.py": FLASK, "requirements.txt": "gunicorn==20.0.4", "old/gunicorn/util.py": "import pkg_resources"})
+    project.prepare()
+    check((project.root / "added-setuptools").exists() and any(project.root.glob(".flotilla/build/vendor/*/gunicorn/__main__.py")), "not repaired")
 
 
 def a_python_that_cannot_be_supplied_is_reported() -> None:
@@ -169,4 +182,4 @@ if __name__ == "__main__":
                             split_settings_name_their_variables_and_celery_gets_services, variables_get_the_parts_of_the_added_database,
                             sqlite_files_are_kept_in_a_volume, a_lock_file_comes_before_requirements, requirements_are_read_as_tools_save_them,
                             a_python_that_cannot_be_supplied_is_reported, an_embedded_front_end_calls_its_own_origin,
-                            a_server_gets_the_site_that_it_serves_from_outside_its_directory]))
+                            a_server_gets_the_site_that_it_serves_from_outside_its_directory, old_packages_get_what_they_expect]))
