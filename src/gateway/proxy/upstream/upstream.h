@@ -43,7 +43,8 @@ void gw_upstream_release(struct gw_upstream *upstream, bool reusable);
  * requests. */
 void gw_upstream_set_long_lived(struct gw_upstream *upstream);
 /* Returns true if TCP has retransmitted twice in vain, or once while the instance's machine has
- * sent nothing for `time`. An instance that only reads slowly is not silent. Not for HTTP/2 streams. */
+ * sent nothing for `time`. An instance that only reads slowly is not silent. Not for HTTP/2
+ * streams. */
 bool gw_upstream_is_silent(const struct gw_upstream *upstream, clk_ns time);
 void gw_upstream_pause(struct gw_upstream *upstream);
 void gw_upstream_resume(struct gw_upstream *upstream);
