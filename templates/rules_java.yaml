@@ -218,7 +218,8 @@
       set: {management_port: 'yes'}
       add: {ports: management}
       why: '{{file}} can move Actuator away from /actuator, so Actuator gets a port of its own.'
-    - when: {settings: '^(server\.(servlet\.)?context-?[pP]ath|spring\.webflux\.base-?[pP]ath)=(/[A-Za-z0-9_./-]+)$'}
+    - when: {settings: '^(server\.(servlet\.)?context-?[pP]ath|spring\.webflux\.base-?[pP]ath)=((/[A-Za-z0-9_-]+)+)/?$'}
+      set: {base_path: '{{3}}'}
       why: 'Its pages are below {{3}}, as {{1}} says.'
     # Spring Security may reject a probe, and old versions of Spring Boot have no readiness group.
     - when: {libraries: 'starter.actuator'}

@@ -217,6 +217,9 @@
     - when: worker
       set: {project.error: '--entry: {{name}} is a worker, which has no port for a route.'}
     - first: [{when: project.host, set: {route: '{{project.host}}'}}, {set: {route: /*}}]
+    - when: base_path
+      unless: uses_dockerfile
+      set: {route: '{{project.host}}{{base_path}}/*'}
     # Its page is verified, which needs the services that it calls.
     - add: {after: '{{callees}}'}
     - when: project.entry_reason

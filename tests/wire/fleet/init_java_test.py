@@ -160,6 +160,8 @@ def dependencies_decide_the_port_and_the_probe() -> None:
     check(service["protocol"] == "h2" and "grpc.server.port=$PORT " in service["run"] and "actuator" not in str(service["health"]), service)
     service = service_file({**SPRING, "pom.xml": pom("grpc-server-spring-boot-starter", "spring-boot-starter-web")})
     check(service["ports"] == ["grpc"] and "grpc.server.port=$PORT_GRPC " in service["run"], service)
+    service = service_file({**SPRING, SETTINGS: "server.servlet.context-path=/shop/"})
+    check(service["route"] == ["/shop/*"], service)
     service = service_file({"pom.xml": pom("quarkus-smallrye-health")})
     check(service["health"]["ready"].get("get") == "/q/health/ready", service)
     service = service_file({"pom.xml": pom("micronaut-http-server-netty"), **MAIN})
