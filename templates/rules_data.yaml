@@ -74,16 +74,18 @@
   unless: site
   each: {project.compose: '^services\.([a-z][a-z0-9-]{0,40})\.image=((postgres|mysql|mariadb|redis|mongo)(:[A-Za-z0-9_.-]+)?)$'}
   set: {server: '{{1}}', server_image: '{{2}}', kind: '{{3}}', compose_file: '{{project.compose_file}}', url_variable: 'DATABASE_UR[LI]'}
-  then: [{when: {kind: redis}, set: {url_variable: REDIS_URL}}]
+  then:
+    - set: {unusual: '^services\.{{server}}\.(env_file|command|secrets|extends|<<|environment(.*\$|=[[{*]|\.<<)|volumes.*initdb)'}
+    - {when: {kind: redis}, set: {url_variable: REDIS_URL}}
   first:
     - when: {project.names: '^{{server}}$'}
     - when: {source: '{{url_variable}}'}
     - when: {source: '(://|:[^ /"'']*@|@tcp\(){{server}}[:/)"'']|([hH]ost|Addr)["'']? *[=:] *["'']{{server}}[:"'']|(host|Host|Server)={{server}}[; ].*[uU]ser'}
       then:
         - first: [{when: {kind: redis}, set: {has_own_redis: 'yes'}}, {when: {kind: mongo}, set: {has_own_mongo: 'yes'}}, {set: {has_own_database: 'yes'}}]
-        - when: {project.compose: '^services\.{{server}}\.(env_file|command|secrets|environment.*\$|volumes.*initdb)'}
+        - when: {project.compose: '{{unusual}}'}
           add: {steps: '{{name}} connects to the host "{{server}}" of {{compose_file}}: copy that service from the output of flotilla import compose'}
-        - unless: {project.compose: '^services\.{{server}}\.(env_file|command|secrets|environment.*\$|volumes.*initdb)'}
+        - unless: {project.compose: '{{unusual}}'}
           add: {needs: '{{server}}', after: '{{server}}'}
           why: 'Its code names the host "{{server}}", which {{compose_file}} defines.'
           then:
@@ -98,6 +100,8 @@
                   set: {variable: '{{1}}', value: '{{2}}'}
                   unless: {variable: '^PGDATA$'}
                   add: {server_env: '{{variable}}: {{value|yaml}}'}
+                - when: {server_env: 'PASSWORD|AUTH_METHOD'}
+                  add: {steps: 'flotilla.yaml has the password of {{server}} from {{compose_file}}, which anyone with the repository knows: before you store real data, replace it with a secret there and in the code'}
                 - when: {kind: postgres}
                   add: {server_env: 'PGDATA: /var/lib/postgresql/pgdata'}
                 - expand: {text: compose_server.yaml}

@@ -43,6 +43,12 @@
 - when: {language: go}
   unless: main_package
   first:
+    # A script finds the module's commands in bin, as it does on Heroku.
+    - when: {command: '^((sh|bash) +|(exec|env) +|[A-Z_]+=[^ ]* +)*([A-Za-z0-9_./-]+)'}
+      first: [{file: '{{4}}'}, {when: {'4': '^(\./)?bin/'}}, {set: {is_missing: 'yes'}}]
+      unless: is_missing
+      set: {description: a Go project, template: plain.yaml, command: 'PATH=$PWD/bin:$PATH && {{command}}'}
+      add: {build: '{{cd}}GOOS=linux GOARCH=$FLOTILLA_ARCH go build -o bin/ ./...', include: bin}
     - when: command
       set: {problem: 'the Procfile runs "{{command}}", which is not one of its main packages.'}
     - unless: main_packages
@@ -59,17 +65,17 @@
             - &load_source
               set: {imported: '{{candidate}}', pending: '{{candidate}}', source: '', depths: '123456'}
               each: {depths: .}
+              when: {pending: .}
+              replace: [pending, '\n', ',']
+              load: {text: '{{{pending}}}/{{go_files}}'}
+              unset: pending
               then:
-                - set: {packages: '{{pending}}', pending: ''}
-                  each: {packages: '(.+)'}
-                  load: {text: '{{1}}/{{go_files}}'}
-                  then:
-                    - replace: [text, '^[[:blank:]]*//.*\n', '']
-                    - set: {source: '{{source}}{{text}}'}
-                    - each: {text: '"{{import_path}}((/[A-Za-z0-9_][A-Za-z0-9_.-]*)*)"$'}
-                      set: {package_dir: '.{{1}}'}
-                      unless: {imported: '^{{package_dir}}$'}
-                      add: {imported: '{{package_dir}}', pending: '{{package_dir}}'}
+                - replace: [text, '^[[:blank:]]*//.*\n', '']
+                - set: {source: '{{source}}{{text}}'}
+                - each: {text: '"{{import_path}}((/[A-Za-z0-9_][A-Za-z0-9_.-]*)*)"$'}
+                  set: {package_dir: '.{{1}}'}
+                  unless: {imported: '^{{package_dir}}$'}
+                  add: {imported: '{{package_dir}}', pending: '{{package_dir}}'}
           first:
             - when: {main_packages: '\`.*\''', is_top: ''}
               unless: {binary: '(worker|consumer|bot)$'}

@@ -185,7 +185,6 @@
       why: 'It has the profile {{profile}}, which is activated.'
     - when: {settings: '^spring\.application\.name=(\$\{[^:]*:)?([A-Za-z][A-Za-z0-9_.-]*)}?$'}
       set: {name: '{{2|name}}', registered_name: '{{2}}'}
-      why: 'spring.application.name is {{registered_name}}, which is also its name in the registry, logs and traces.'
     - unless: {libraries: 'starter.(web|jersey|data.rest|tomcat|jetty|undertow)|gateway|vaadin|(config|admin|eureka).(starter.)?server'}
       set: {has_no_web_server: 'yes'}
       when: {libraries: '(starter.(amqp|batch|quartz|kafka)|spring.kafka|cloud.stream)'}
@@ -221,6 +220,13 @@
     - when: {settings: '^(server\.(servlet\.)?context-?[pP]ath|spring\.webflux\.base-?[pP]ath)=((/[A-Za-z0-9_-]+)+)/?$'}
       set: {base_path: '{{3}}'}
       why: 'Its pages are below {{3}}, as {{1}} says.'
+      set: {context_path: '{{3}}'}
+      replace: [context_path, '/$', '']
+      then: [{when: {template: plain}, add: {private_paths: '{{context_path}}/actuator'}}]
+    - when: {settings: '^spring\.h2\.console\.enabled=true'}
+      set: {console_path: /h2-console}
+      then: [{when: {settings: '^spring\.h2\.console\.path=(/[A-Za-z0-9_/-]+)$'}, set: {console_path: '{{1}}'}}]
+      add: {private_paths: '{{context_path}}{{console_path}}'}
     # Spring Security may reject a probe, and old versions of Spring Boot have no readiness group.
     - when: {libraries: 'starter.actuator'}
       unless: {management_port: '', worker: '', protocol: '', libraries: 'security|oauth2'}
@@ -303,7 +309,10 @@
     - when: {libraries: '\b(h2|hsqldb|derby)\b'}
       unless: {settings: '^spring\.datasource\.url=(.*jdbc:(postgresql|mysql|mariadb)|\$\{[A-Z_]*})'}
       set: {has_own_database: 'yes'}
-      why: It has an embedded database, whose data is lost with each instance.
+      first:
+        - when: {settings: '^spring\.datasource\.url=jdbc:h2:(file:)?\./([A-Za-z0-9_-]+)/'}
+          set: {data_dir: '{{2}}'}
+        - why: It has an embedded database, whose data is lost with each instance.
 
 # A project that is uploaded as it is gets its Java runtime in the build's output directory.
 - when: {language: java, template: plain}

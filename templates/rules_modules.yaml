@@ -114,11 +114,21 @@
       set: {language: python}
     - unless: {procfile: '^web[[:blank:]]*:.*\b(node|npm|yarn|pnpm)\b'}
       file: {'{{inner}}*.py': '\b(FastAPI|Flask)\('}
-      set: {language: python}
+      first: [{when: {file: /, '1': Flask, package: '^scripts\.start=.*\b(next |nest |node(mon)? ([^s]|s[^c]))'}}, {set: {language: python}}]
+      when: language
+    # A Gemfile is often only for tools, or for the preview of a site that needs no build.
+    - file: [Gemfile, index.html]
+      no_file: '{_config.yml,config.ru,package.json,Procfile}'
     - file: '{Gemfile,composer.json,mix.exs,*.csproj}'
-      unless: {package: '^scripts\.start=.*\bnode\b', procfile: '^[A-Za-z]'}
+      unless: {package: '^scripts\.start=.*\b(node|nodemon|next|nest|tsx)\b', procfile: '^[A-Za-z]'}
+      no_file: '{main,app,server}.py'
       set: {language: other, problem: 'flotilla init has no rules for {{file}}. Add a Dockerfile.'}
       load: {source: '**/*.{cs,rb,php,ex}'}
+    - file: [package.json, '{server,index,app,main}.{js,mjs}']
+      set: {language: node}
+    - file: '{main,app,server}.py'
+      unless: {package: '^scripts\.(start=|build=.*\b(next|vite|nux[ti]|astro|ng) )|^main=.*/|^workspaces'}
+      set: {language: python}
     - when: {package: '^(scripts\.(start|build)|main|dependencies\..*)='}
       set: {language: node}
     - file: '{requirements.txt,pyproject.toml,Pipfile,main.py,app.py,server.py}'

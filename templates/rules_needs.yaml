@@ -27,6 +27,11 @@
 - when: service
   unless: site
   then:
+    - when: {libraries: 'prom-(client|bundle)|prometheus', language: 'node|python'}
+      add: {private_paths: /metrics}
+    - when: {source: '(\bdest *:|UPLOADS?_(FOLDER|DIR)[A-Z]*["'']?]? *=|\bcb\(null,) *["'']((\./)?([A-Za-z0-9_-]+/)*uploads?)/?["'']'}
+      unless: process
+      add: {steps: '{{name}} stores uploaded files in {{3}}, which needs a volume: add one for that directory under "volumes"'}
     - when: {libraries: 'hashicorp/consul/api|\.consul=|(python|py)-consul'}
       add: {needs: registry:consul}
       why: It depends on a Consul client, which gets $CONSUL_HTTP_ADDR (registry:consul).
@@ -182,17 +187,26 @@
       set: {project.has_api_routes: 'yes'}
     - unless: entry_rank
       first:
+        - when: {name: '(^|-)(admin|backoffice|internal|debug|metrics|monitor(ing)?|prometheus|grafana|db|sql|kafka)(-|$)'}
+          unless: {name: '^{{project.id}}$'}
+          set: {entry_rank: '9', entry_reason: it is the only server}
         - when: {name: '(^|-)(gateway|proxy|nginx)$'}
           set: {entry_rank: '1', entry_reason: its name is that of a gateway}
         - when: {name: '(^|-)(front-?end|web|webapp|www|ui|client|site)$'}
           set: {entry_rank: '2', entry_reason: its name is that of a front end}
         - when: is_front_end
           set: {entry_rank: '3', entry_reason: it is the only front end}
-        - when: {name: '(^|-)(api|app|server)$'}
+        - when: {name: '^server$', language: go}
+          unless: protocol
           set: {entry_rank: '4', entry_reason: its name is that of the main server}
+        - when: {name: '(^|-)(api|app|server)$'}
+          set: {entry_rank: '5', entry_reason: its name is that of the main server}
+        - when: {name: '^{{project.id}}$'}
+          unless: protocol
+          set: {entry_rank: '6', entry_reason: it has the name of the project}
         - unless: protocol
-          set: {entry_rank: '5', entry_reason: it is the only HTTP server}
-        - set: {entry_rank: '6', entry_reason: it is the only server}
+          set: {entry_rank: '7', entry_reason: it is the only HTTP server for visitors}
+        - set: {entry_rank: '8', entry_reason: it is the only server}
     - add: {'project.rank_{{entry_rank}}': '{{name}}'}
 
 - when: is_top
@@ -203,12 +217,17 @@
       set: {project.entry_reason: '--entry names it'}
     - when: project.entry
       set: {project.error: '--entry: the project has no service "{{project.entry}}". Its services are: {{project.names|list}}.'}
-    - set: {ranks: '123456'}
+    - set: {ranks: '0123456789'}
       each: {ranks: '(.)'}
       unless: project.entry
       when: {'project.rank_{{1}}': '\`((.|\n)+)'}
       default: {project.entry: '{{1}}'}
   then:
+    # If the services have no clear entry point, a Dockerfile at the top decides what runs.
+    - when: {project.entry: '\n', project.has_builder: ''}
+      unless: [project.no_dockerfile, project.is_second_run]
+      file: '{Containerfile,Dockerfile}'
+      set: {project.again: 'yes'}
     - when: {project.entry: '\n'}
       set: {project.error: "Several services could be the public entry point: {{project.entry|list}}.\nChoose one with: flotilla init --entry SERVICE"}
 

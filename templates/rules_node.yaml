@@ -206,6 +206,7 @@
           - 'webpack-dev-server|parcel|live-server|lite-server|browser-sync|nodemon|concurrently|run-p|npm-run-all|turbo|lerna|nx'
       each: {development_commands: '(.+)'}
       when: {command: '\b({{1}})( |$)'}
+      unless: {command: '^concurrently( +(-[^ ]*|["'']node [^"'']*["'']))+$'}
       set: {development_command: '{{command}}'}
       unset: command
       why: '"{{development_command}}" is for development, and is not used.'
@@ -416,6 +417,10 @@
       no_file: index.html
       set: {command: '{{2}} {{file}}'}
       why: '{{file}} is the usual name of a server.'
+    - when: {build_script: '\`(npx )?(tailwindcss|@tailwindcss/cli|sass|postcss|lessc) '}
+      file: index.html
+      set: {description: a static site, site: ., has_sources: 'yes'}
+      add: {include: '**/*.css'}
     - file: index.html
       unless: {build_script: .}
       unset: [language, build]

@@ -144,6 +144,8 @@
           set: {deeper: '{{1}}'}
           unless: {file: '{{project.not_modules}}'}
           set: {asgi: '{{deeper}}'}
+        - file: {'{{inner}}{main,app,api,server,asgi}.py': '{{framework}}\(.*\n(.*\n)*app *(:[^=]*)?='}
+          set: {asgi: app}
       when: asgi
     - file: {'{{inner}}{index,app,main,*}.py': '{{assigns}}Dash\('}
       set: {framework: Dash, wsgi: '{{1}}.server'}

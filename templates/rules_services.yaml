@@ -3,6 +3,12 @@
 - then:
     - when: is_library
       unset: template
+    - when: {site: '(^|/)\.\.?/?$'}
+      unless: has_sources
+      set: {problem: 'its build writes the site to {{site}}, so its sources would be public. Let the build write to a directory such as dist.'}
+    - when: {template: '', is_inner: ''}
+      no_file: index.html
+      add: {project.inner_programs: '/{{path}}'}
     - when: template
       unless: problem
       add: {project.found: '{{path}}'}
@@ -93,6 +99,12 @@
 - file: '{Containerfile,Dockerfile}'
   set: {dockerfile: '{{file}}'}
   first:
+    # A Go module has a copy for each of its commands, and the image runs only one of them.
+    - when: [main_package, is_top, project.top_is_all]
+      unset: template
+    - when: [is_top, project.is_second_run]
+      set: {uses_dockerfile: 'yes', project.top_is_all: 'yes'}
+      add: {project.notes: 'To deploy the parts of the repository as separate services instead, run: flotilla init --entry SERVICE'}
     - when: {is_parent: '', project.found: '\n'}
     - when: {problem: Eureka}
     - when: is_served_front_end
@@ -140,9 +152,21 @@
           add: {build: '{{cd}}GOOS=linux GOARCH=$FLOTILLA_ARCH CGO_ENABLED=0 {{cgo}}go build -o {{top}}{{context_dir}}{{copied}} {{main_package}}'}
           why: 'The {{dockerfile}} copies the binary {{copied}}, so that is built first.'
     # An image needs no EXPOSE, so the port may be only in its command, or in the source.
+    - set: {exposed: '{{instructions}}'}
+      each: {instructions: '^[[:blank:]]*(ARG|ENV) +([A-Za-z_]+)[= ]"?([0-9]+)"?$'}
+      set: {variable: '{{2}}', value: '{{3}}'}
+      replace: [exposed, '\$([{]{{variable}}(:-[0-9]+)?}|{{variable}}\b)', '{{value}}']
+    - replace: [exposed, '\b[0-9]+/udp\b|\b(9229|5005|5678|2345)(/tcp)?\b', '']
+    - set: {last_stage: '{{exposed}}', expose: '^[[:blank:]]*(EXPOSE|expose)[[:blank:]]+([0-9]+)'}
+      replace: [last_stage, '\`(.*\n)*[[:blank:]]*(FROM|from) ', '']
     - first:
-        - when: {instructions: '^[[:blank:]]*(EXPOSE|expose)[[:blank:]]+([0-9]+)'}
+        - when: {last_stage: '{{expose}}'}
           set: {port: '{{2}}'}
+        - when: {last_stage: '\`(.*/)?(nginx|httpd|caddy)\b'}
+          unless: {last_stage: '^[[:blank:]]*(CMD|ENTRYPOINT).*[0-9]{2}'}
+        - when: {exposed: '{{expose}}'}
+          set: {port: '{{2}}'}
+        - when: {exposed: '^[[:blank:]]*(EXPOSE|expose)[[:blank:]]+\$'}
         - when: {instructions: '^[[:blank:]]*(CMD|ENTRYPOINT).*(port[", =]+|0\.0\.0\.0:|[" ]:|http\.server[", ]+)([0-9]{2,5})'}
           set: {port: '{{3}}'}
         - when: {instructions: '^[[:blank:]]*(CMD|ENTRYPOINT).*(uvicorn|fastapi)'}
@@ -181,10 +205,16 @@
     - when: template
       unless: [problem, is_front_end]
       first: [{when: {uses_dockerfile: '', is_parent: ''}, set: {project.top_is_all: 'yes'}}, {set: {project.top_is_application: 'yes'}}]
-    - when: project.found
     - when: problem
+    - when: [project.found, language]
     - file: index.html
-      set: {description: a static site, template: static.yaml, spa: 'false', upload: ., has_sources: 'yes'}
+      set: {description: a static site, template: static.yaml, spa: 'false', upload: ., has_sources: 'yes', project.top_is_site: 'yes'}
+      then: [{when: project.inner_programs, set: {is_front_end: 'yes', entry_rank: '0', entry_reason: it is the site at the top of the repository}}]
+
+# A site that is served from its sources must not show the keys and the programs among them.
+- when: has_sources
+  set: {ignore: ", '*.pem', '*.key', '*.php', '*.py', '*.sqlite*', Dockerfile, 'docker-compose*', 'compose.y*ml'"}
+  then: [{when: [is_top, project.inner_programs], set: {ignore: '{{ignore}}, {{project.inner_programs|list}}'}}]
 
 - when: {is_top: '', project.top_is_application: '', language: 'go|python'}
   unless: [django, uses_dockerfile]
@@ -195,6 +225,8 @@
 - first:
     - when: {project.top_is_all: ''}
       unless: is_top
+    - when: [is_folder, project.top_is_site]
+      file: index.html
     - when: [is_folder, project.top_is_application]
       unless: is_separate_site
       then:
@@ -212,6 +244,8 @@
 
 - when: service
   set: {project.has_service: 'yes'}
+  unless: process
+  then: [{when: project.has_owner, set: {project.has_owners: 'yes'}}, {set: {project.has_owner: 'yes'}}]
 
 - when: is_top
   unless: project.has_service
@@ -222,7 +256,8 @@
       default: {project.error: '{{reason}}'}
     - when: is_library
       set: {project.error: 'No module of the project starts a server. Name the command in a Procfile, as "web: COMMAND".'}
-    - file: '*'
+    - then: [{each_file: '*', set: {has_files: 'yes'}}]
+      when: has_files
       no_file: start.sh
       set: {project.error: 'No known project type was detected. Add a Dockerfile, or name the command in a Procfile, as "web: COMMAND".'}
     - set: {service: 'yes', unknown: 'yes', template: plain.yaml, command: ./start.sh, name: '{{folder|name}}', upload: .}
@@ -230,6 +265,15 @@
 
 - when: service
   then:
+    - when: {is_inner: '', name: '(^|-)(worker|consumer)s?$'}
+      unless: {worker: '', port: '', language: 'java|go', source: '[lL]isten|[sS]erver|Flask\(|FastAPI\('}
+      set: {worker: 'yes'}
+      why: Its name is that of a worker, and it starts no server.
+    # The only service has the project's name, unless it registers itself under another one.
+    - unless: [project.has_owners, project.entry, registers]
+      set: {name: '{{project.id}}'}
+    - when: {name: '^{{registered_name|name}}$', registered_name: ''}
+      why: 'spring.application.name is {{registered_name}}, which is also its name in the registry, logs and traces.'
     - when: {project.names: '^{{name}}$'}
       unless: process
       set: {name: '{{path|name}}'}
@@ -240,14 +284,11 @@
     - when: project.names
       set: {project.several: 'yes'}
     - add: {project.names: '{{name}}'}
-    - when: {is_inner: '', name: '(^|-)(worker|consumer)s?$'}
-      unless: {worker: '', port: '', language: 'java|go', source: '[lL]isten|[sS]erver|Flask\(|FastAPI\('}
-      set: {worker: 'yes'}
-      why: Its name is that of a worker, and it starts no server.
     - when: config_server
       set: {project.config_server: '{{name}}'}
     # Git usually ignores the directories of packages and build output.
     - when: {template: 'plain|node|static'}
+      then: [{when: has_sources, unset: site}]
       unless: site
       set: {usual: node_modules vendor dist build target out .output}
       each: {usual: '([^ ]+)'}
@@ -259,3 +300,5 @@
         - when: {language: 'java|rust'}
         - file: '{{output}}/'
           add: {include: '{{below}}{{output}}'}
+    - when: has_sources
+      set: {site: .}

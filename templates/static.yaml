@@ -3,4 +3,4 @@ static: {spa: {{spa}}}
 dir: {{upload}}
 {{?has_sources}}gitignore: true
 {{?has_sources}}include: [{{include|list}}]
-ignore: ['.env*', flotilla.yaml]
+ignore: ['.env*', flotilla.yaml{{ignore}}]

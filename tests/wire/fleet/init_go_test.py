@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""What flotilla init writes for Go, for data files and for several services. init_go_test.py PROGRAM [CASE...]."""
+"""What flotilla init writes for Go, and the rules for all languages. init_go_test.py PROGRAM [CASE...]."""
 
 import json
 import os
@@ -28,6 +28,14 @@ def front_end(folder: str, config: str = "") -> dict[str, str]:
     return {f"{folder}/package.json": '{"scripts": {"build": "vite build"}}', f"{folder}/index.html": "", f"{folder}/vite.config.js": config}
 
 
+def starts(command: str) -> str:
+    return json.dumps({"scripts": {"start": command}})
+
+
+def commands(*names: str) -> dict[str, str]:
+    return {**MODULE, **{f"cmd/{name}/main.go": program(LISTEN) for name in names}}
+
+
 def write(files: dict[str, str]) -> pathlib.Path:
     directory = pathlib.Path(tempfile.mkdtemp(dir=HOME)) / "shop"
     for name, text in files.items():
@@ -37,7 +45,8 @@ def write(files: dict[str, str]) -> pathlib.Path:
 
 
 def run(directory: pathlib.Path, *command: str, **env: str) -> str:
-    done = subprocess.run(command, cwd=directory, capture_output=True, text=True, timeout=60, env={**os.environ, **env})
+    done = subprocess.run(command, cwd=directory, stdout=subprocess.PIPE, stderr=subprocess.PIPE if "--json" in command else subprocess.STDOUT, text=True,
+                          timeout=60, env={**os.environ, **env})
     check(done.returncode == 0, done)
     return done.stdout
 
@@ -152,7 +161,10 @@ def a_fixed_host_gets_its_server_from_the_compose_file() -> None:
     file, report = init({"go.mod": "require github.com/jackc/pgx v1", "main.go": program('open("postgres://postgres:a@db/postgres")'), "compose.yaml": compose})
     services = file["services"]
     check(set(services) == {"db", "shop"} and services["db"]["env"]["POSTGRES_PASSWORD"] == "a" and services["shop"]["after"] == ["db"], services)
-    check("flotilla add" not in report and routes(services) == {"shop": ["/*"]}, report)
+    check("flotilla add" not in report and "replace it with a secret" in report and routes(services) == {"shop": ["/*"]}, report)
+    files = {**MODULE, "main.go": program('open("postgres://postgres:a@db/postgres")')}
+    check("flotilla import compose" in init({**files, "compose.yaml": compose.replace("\n      - POSTGRES_PASSWORD=a", " *shared")})[1], "an alias is lost")
+    check("compose.yaml: it is indented with tabs" in init({**files, "compose.yaml": compose.replace("    ", "\t")})[1], "tabs get no warning")
 
 
 def a_service_in_another_language_is_connected_or_reported() -> None:
@@ -165,7 +177,58 @@ def a_service_in_another_language_is_connected_or_reported() -> None:
     check("reads CART_ADDR, but cart is not deployed" in init(files, "--no-dockerfile")[1], "the missing service is not reported")
 
 
-CASES = [each_command_is_judged_by_the_packages_that_it_imports, a_route_below_a_prefix_is_no_probe, the_modules_of_a_go_workspace_are_services,
+def a_single_application_keeps_its_kind_and_the_name_of_its_directory() -> None:
+    site = {"index.html": ""}
+    for files, expected in (({"pom.xml": "<a>org.springframework.boot</a>", "src/main/resources/application.properties": "spring.application.name=demo"}, "app.jar"),
+                            ({"backend/requirements.txt": "", "backend/main.py": "def build():\n    return FastAPI()\napp = build()"}, "uvicorn"),
+                            ({**commands("a"), "Procfile": "web: sh run.sh", "run.sh": ""}, "sh run.sh"),
+                            ({**commands("a", "b"), "Dockerfile": "EXPOSE 81"}, '"port": 81'),
+                            ({**site, "Gemfile": ""}, '"static"'),
+                            ({**site, "package.json": '{"scripts": {"build": "tailwindcss -o a.css"}}'}, '"static"'),
+                            ({"Gemfile": "", "package.json": starts("next start")}, "next start"),
+                            ({"package.json": starts("node a.js"), "mock/a.py": "app = Flask(__name__)"}, "node a.js"),
+                            ({"package.json": starts("concurrently 'node a.js' 'node b.js'")}, "node b.js"),
+                            ({"package.json": "{}", "index.js": "", "requirements.txt": ""}, "node index.js"),
+                            ({"package.json": '{"dependencies": {"a": "1"}}', "main.py": ""}, "python3 main.py")):
+        file = init(files)[0]
+        check(file.get("name") == "shop" and expected in json.dumps(file), (files, file))
+
+
+def internal_services_and_paths_get_no_route() -> None:
+    for names, entry in ((("admin-web", "store"), "store"), (("shop", "stock"), "shop"), (("api", "server"), "server")):
+        check(list(routes(init(commands(*names))[0]["services"])) == [entry], names)
+    file = init({"package.json": '{"dependencies": {"express-prom-bundle": "1"}}', "index.js": ""})[0]
+    check(file["private_paths"] == ["/metrics"], file)
+    file = init({"pom.xml": "<a>org.springframework.boot</a>", "Procfile": "web: sh run.sh",
+                 "src/main/resources/application.properties": "server.servlet.context-path=/a\nspring.h2.console.enabled=true"})[0]
+    check({"/a/actuator", "/a/h2-console"} <= set(file["private_paths"]), file)
+
+
+def a_site_does_not_serve_keys_or_programs() -> None:
+    services = init({"index.html": "", "a.js": 'fetch("/api/a")', "back/go.mod": "", "back/main.go": program('get("/api/a")', LISTEN)})[0]["services"]
+    check(routes(services) == {"shop": ["/*"], "back": ["/api/*"]} and {"/back", "*.pem", "*.php"} <= set(services["shop"]["ignore"]), services)
+    check("its sources would be public" in init({**front_end("ui", "outDir: '.'"), "back/go.mod": ""})[1], "the sources are served")
+
+
+def other_data_files_get_a_volume_or_a_step() -> None:
+    file = init({"build.gradle": "org.springframework.boot h2", "src/main/resources/application.properties": "spring.datasource.url=jdbc:h2:file:./data/a"})[0]
+    check("shop-data" in json.dumps(file["volumes"]), file)
+    check("uploaded files in uploads" in init({"package.json": starts("node a.js"), "a.js": "multer({dest: 'uploads/'})"})[1], "uploads are not reported")
+
+
+def the_port_is_the_one_that_the_final_image_serves() -> None:
+    for text in ("FROM node AS dev\nEXPOSE 5173\nFROM a\nEXPOSE 81", "EXPOSE 53/udp 81/tcp", "EXPOSE 9229 81", "ARG PORT=81\nEXPOSE ${PORT}"):
+        check(init({"Dockerfile": text})[0]["port"] == 81, text)
+
+
+def minified_code_and_braces_in_names_do_not_stall_the_search() -> None:
+    init({**commands("a"), "{a,b}" * 40 + ".go": ""})
+    init({"package.json": starts("node a.js"), "a.min.js": 'open("sqlite:a.db"),resolve(a),' * 100_000})
+
+
+CASES = [a_single_application_keeps_its_kind_and_the_name_of_its_directory, internal_services_and_paths_get_no_route, a_site_does_not_serve_keys_or_programs,
+         other_data_files_get_a_volume_or_a_step, the_port_is_the_one_that_the_final_image_serves, minified_code_and_braces_in_names_do_not_stall_the_search,
+         each_command_is_judged_by_the_packages_that_it_imports, a_route_below_a_prefix_is_no_probe, the_modules_of_a_go_workspace_are_services,
          the_subcommand_of_the_server_is_passed, an_embedded_front_end_is_built_first, a_front_end_reaches_its_back_end, a_connection_string_gets_the_added_database,
          the_binary_that_a_dockerfile_copies_is_built_first, a_sqlite_file_gets_a_volume_or_a_step, a_sqlite_file_outlasts_its_instance,
          a_fixed_host_gets_its_server_from_the_compose_file, a_service_in_another_language_is_connected_or_reported]

@@ -278,7 +278,7 @@ def init_writes_the_modules_of_a_spring_cloud_build() -> None:
     check(not effective(member).get("route"), "a configuration server is public")
     gradle = initialized({"settings.gradle": "include(\n  'lib',\n  ':apps:web'\n)", "lib/build.gradle": "", "gradlew": "",
                           "apps/web/build.gradle": "", "apps/web/src/main/java/App.java": "@SpringBootApplication"})
-    check(gradle["name"] == "web" and gradle["prepare"][0] == "sh gradlew --quiet assemble" and "apps/web/build/libs" in gradle["prepare"][1], gradle)
+    check(gradle["name"] == "shop" and gradle["prepare"][0] == "sh gradlew --quiet assemble" and "apps/web/build/libs" in gradle["prepare"][1], gradle)
 
 
 def init_builds_the_packages_of_a_workspace_once_and_in_order() -> None:

@@ -34,7 +34,10 @@ void project_warn_of_file(const struct detected_project *p, const char *name, co
     char shown[PATH_MAX];
     (void)snprintf(shown, sizeof(shown), "%s%s", client_text(p->values, "dir"), name);
     text_hide_controls((uint8_t *)shown, strlen(shown));
-    (void)client_fail(p->client, CLIENT_OK, "warning: cannot use %s: %s", shown, cause);
+    if (json_object_get(p->warnings, shown) == NULL) {
+        (void)json_object_set_new_nocheck(p->warnings, shown, json_true());
+        (void)client_fail(p->client, CLIENT_OK, "warning: cannot use %s: %s", shown, cause);
+    }
 }
 
 struct bytes project_read_file(struct detected_project *p, const char *name)

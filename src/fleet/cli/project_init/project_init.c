@@ -22,7 +22,7 @@
 
 enum {
     /* Limit (bytes): A file of a project that `flotilla init` reads. */
-    PROJECT_FILE_MAX = 4 * 1024 * 1024,
+    PROJECT_FILE_MAX = 16 * 1024 * 1024,
     PARENT_PATH_MAX = 1024,
     HOST_TEXT_MAX = 253,
     SHOWN_MAX = 256
@@ -91,7 +91,9 @@ static int copy_template(struct detected_project *p, int dir, const char *templa
     const int cause = create_project_file(dir, name, content);
     if (cause == EEXIST && !bytes_eq(project_read_file(p, name), content)) {
         return client_fail(p->client, CLIENT_OK,
-                           "warning: kept %s, which differs from this version's file", name);
+                           "warning: kept %s, which differs from this version's file. Unless you "
+                           "edited it, remove it and " SERVICE_FILE ", and run flotilla init again",
+                           name);
     }
     return cause == 0 || cause == EEXIST ? CLIENT_OK : report_creation_failure(p, name, cause);
 }
@@ -319,7 +321,15 @@ static int init_project(const struct cli_call *call, struct detected_project *p,
     }
     project_set(p, "folder", "%s", realpath(p->dir, path) != NULL ? basename(path) : "");
     project_set(p, "service_file", "%s", shown);
+    json_t *input = json_copy(p->values);
     project_run_rules(p);
+    if (result_of(p, "again").len > 0) {
+        json_decref(p->values);
+        p->values = json_incref(input);
+        project_set(p, "is_second_run", "yes");
+        project_run_rules(p);
+    }
+    json_decref(input);
     CLIENT_TRY(validate_result(p));
     CLIENT_TRY(create_project_files(p, shown));
     print_result(p, "report", stdout);
@@ -347,10 +357,12 @@ int project_init_run(const struct cli_call *call)
                    args.count > 0 ? "/" : "");
     text_hide_controls((uint8_t *)shown, strlen(shown));
     const struct client client = {.command = call->title};
-    struct detected_project project = {.client = &client, .dir = dir, .values = json_object()};
+    struct detected_project project = {
+        .client = &client, .dir = dir, .values = json_object(), .warnings = json_object()};
     buf_init(&project.scratch, PROJECT_FILE_MAX);
     code = init_project(call, &project, &options, shown);
     buf_done(&project.scratch);
     json_decref(project.values);
+    json_decref(project.warnings);
     return code;
 }

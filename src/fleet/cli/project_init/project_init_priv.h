@@ -15,12 +15,14 @@ struct detected_project {
     const char *dir;
     struct buf scratch; /* holds the file that was read last */
     char name[MANIFEST_NAME_MAX + 1];
-    json_t *values; /* of the placeholders */
+    json_t *values;   /* of the placeholders */
+    json_t *warnings; /* has a key for each file that a warning has named */
 };
 
 /* ---- project_files.c ------------------------------------------------------------------------- */
 
 bool project_has_file(const struct detected_project *p, const char *name);
+/* Warns only once of each file. */
 void project_warn_of_file(const struct detected_project *p, const char *name, const char *cause);
 /* Returns the project's file `name` as UTF-8, valid until the next read. The result is empty if the
  * file is missing or, after a warning, if it cannot be read. */

@@ -6,7 +6,9 @@
 #include <fnmatch.h>
 
 enum {
-    KEY_PATH_MAX = 256
+    KEY_PATH_MAX = 256,
+    /* The time of a search grows with the square of a line's length. */
+    SOURCE_LINE_MAX = 2048
 };
 
 /* The keys that enclose the current value. Each key ends with a dot. */
@@ -146,13 +148,14 @@ static enum err flatten_properties(struct bytes rest, struct buf *to)
     return ERR_OK;
 }
 
-/* Keeps the indentation, and removes empty lines and the white space at the end of each line. */
-static enum err append_lines(struct bytes rest, struct buf *to)
+/* Keeps the indentation, and removes empty lines, lines longer than `max`, and the white space at
+ * the end of each line. */
+static enum err append_lines(struct bytes rest, size_t max, struct buf *to)
 {
     while (rest.len > 0) {
         const uint8_t *start = rest.data;
         const struct bytes line = project_take_line(&rest);
-        if (line.len > 0) {
+        if (line.len > 0 && line.len <= max) {
             TRY(buf_printf(to, "%.*s\n", (int)(line.data + line.len - start), (const char *)start));
         }
     }
@@ -174,11 +177,18 @@ enum err project_load_file(struct detected_project *p, const char *name, struct 
     } else if (fnmatch("*.xml", name, 0) == 0) {
         err = flatten_xml(text, &path, to);
     } else if (fnmatch("*.yml", name, 0) == 0 || fnmatch("*.yaml", name, 0) == 0) {
-        err = flatten_yaml(text, &path, to);
+        if (project_text_matches(text, "^\t+ *[^#[:space:]]")) {
+            project_warn_of_file(p, name,
+                                 "it is indented with tabs, which YAML forbids. Use spaces");
+        } else {
+            err = flatten_yaml(text, &path, to);
+        }
     } else if (fnmatch("*.properties", name, 0) == 0) {
         err = flatten_properties(text, to);
     } else {
-        err = append_lines(text, to);
+        /* A long line is minified or generated code, except in a Procfile and the like. */
+        const bool is_code = fnmatch("*.@(?([cm])[jt]s?(x)|go|py|php)", name, FNM_EXTMATCH) == 0;
+        err = append_lines(text, is_code ? SOURCE_LINE_MAX : SIZE_MAX, to);
     }
     json_decref(json);
     buf_done(&path.text);

@@ -10,10 +10,12 @@
 #include <limits.h>
 #include <regex.h>
 #include <stdio.h>
+#include <sys/stat.h>
 
 enum {
     PROJECT_SOURCES_MAX = 64 * 1024 * 1024,
     RULES_TREE_MAX = 16 * 1024 * 1024,
+    LARGE_FILE_BYTES = 64 * 1024,
     GROUPS_MAX = 10
 };
 
@@ -24,6 +26,7 @@ struct interpreter {
     json_t *modules;  /* the variables of each module */
     size_t insert_at; /* where a new module goes */
     json_t *groups;
+    json_t *searches; /* the results of file_matches for large files */
     struct arena arena;
 };
 
@@ -79,6 +82,7 @@ static bool has_stopped(const struct interpreter *in)
 struct search {
     regex_t regex;
     const char *text;
+    size_t len;
     size_t start;  /* of the last match */
     size_t offset; /* of its end */
 };
@@ -92,7 +96,7 @@ static void begin_search(struct search *s, const char *pattern, const char *text
         *to = (char)(is_break ? '\n' : *pattern);
         pattern += is_break ? 2 : 1;
     }
-    *s = (struct search){.text = text};
+    *s = (struct search){.text = text, .len = strlen(text)};
     const int result = regcomp(&s->regex, converted, REG_EXTENDED | REG_NEWLINE);
     check_allocated(result != REG_ESPACE);
     CHECK(result == 0 && s->regex.re_nsub < GROUPS_MAX);
@@ -104,8 +108,9 @@ static bool find_next(const struct interpreter *in, struct search *s)
 {
     const char *rest = s->text + s->offset;
     const int flags = s->offset > 0 && rest[-1] != '\n' ? REG_NOTBOL : 0;
-    regmatch_t groups[GROUPS_MAX];
-    if (regexec(&s->regex, rest, s->regex.re_nsub + 1, groups, flags) != 0) {
+    /* Without REG_STARTEND, each call would measure the rest of the text again. */
+    regmatch_t groups[GROUPS_MAX] = {{.rm_eo = (regoff_t)(s->len - s->offset)}};
+    if (regexec(&s->regex, rest, s->regex.re_nsub + 1, groups, flags | REG_STARTEND) != 0) {
         return false;
     }
     for (size_t i = 1; i <= s->regex.re_nsub; i++) {
@@ -157,13 +162,29 @@ static bool step_unless(struct interpreter *in, const char *key, const char *tex
     return !step_when(in, key, text);
 }
 
+/* All members of a workspace search its lock file, so a result without groups is remembered. */
 static bool file_matches(struct interpreter *in, const char *name, const char *pattern)
 {
+    char key[sizeof(in->dir) + PROJECT_WORD_MAX];
+    struct stat file;
+    (void)snprintf(key, sizeof(key), "%s/%s", in->dir, name);
+    const bool is_remembered =
+        strchr(pattern, '(') == NULL && stat(key, &file) == 0 && file.st_size > LARGE_FILE_BYTES;
+    if (is_remembered) {
+        (void)snprintf(key, sizeof(key), "%ju %ju %s", (uintmax_t)file.st_dev,
+                       (uintmax_t)file.st_ino, pattern);
+        if (json_object_get(in->searches, key) != NULL) {
+            return json_is_true(json_object_get(in->searches, key));
+        }
+    }
     struct buf text = {.max = PROJECT_SOURCES_MAX};
     const bool is_found = project_load_file(&in->module, name, &text) == ERR_OK &&
                           buf_printf(&text, "%c", '\0') == ERR_OK &&
                           matches(in, (const char *)text.data, pattern);
     buf_done(&text);
+    if (is_remembered) {
+        (void)json_object_set_new(in->searches, key, json_boolean(is_found));
+    }
     return is_found;
 }
 
@@ -344,14 +365,17 @@ static bool step_each(struct interpreter *in, const struct doc *step)
     return false;
 }
 
-/* Runs the remaining steps for each file, and ends the rule. */
+/* Runs the remaining steps for each file, and ends the rule. The steps use the path as a glob,
+ * where each pair of braces would double the work. */
 static bool step_each_file(struct interpreter *in, const struct doc *step)
 {
     char *pattern = expand(in, step->text);
     json_t *files = project_list_files(&in->module, pattern);
     for (size_t i = 0; i < json_array_size(files); i++) {
-        (void)step_set(in, "file", json_string_value(json_array_get(files, i)));
-        (void)run_steps(in, step->next);
+        const char *name = json_string_value(json_array_get(files, i));
+        if (strchr(name, '{') == NULL && step_set(in, "file", name)) {
+            (void)run_steps(in, step->next);
+        }
     }
     json_decref(files);
     mem_free(pattern);
@@ -385,7 +409,8 @@ static bool step_copy(struct interpreter *in, const struct doc *step)
 static bool step_module(struct interpreter *in, const struct doc *step)
 {
     char *dir = expand(in, doc_find(step, "dir")->text);
-    bool is_new = project_is_safe_word(bytes_of_str(dir)) && strstr(dir, "..") == NULL;
+    bool is_new = project_is_safe_word(bytes_of_str(dir)) &&
+                  !project_text_matches(bytes_of_str(dir), "\\.\\.|(^|/)\\.?/");
     if (!is_new) {
         project_warn_of_file(in->top, dir,
                              "the path of a module must be inside the project, and consist of "
@@ -476,13 +501,16 @@ void project_run_rules(struct detected_project *p)
 {
     struct interpreter in = {.top = p,
                              .modules = json_pack("[{sOss}]", "project", p->values, "dir", ""),
-                             .groups = json_object()};
-    in.module = (struct detected_project){.client = p->client, .dir = in.dir};
+                             .groups = json_object(),
+                             .searches = json_object()};
+    in.module =
+        (struct detected_project){.client = p->client, .dir = in.dir, .warnings = p->warnings};
     buf_init(&in.module.scratch, p->scratch.max);
     arena_init(&in.arena, MANIFEST_CHUNK_BYTES, RULES_TREE_MAX);
     run_table(&in, "rules.yaml");
     arena_done(&in.arena);
     buf_done(&in.module.scratch);
+    json_decref(in.searches);
     json_decref(in.groups);
     json_decref(in.modules);
 }
