@@ -25,5 +25,3 @@ env:
 {{?derived}}  # A value that starts with "from:" is taken from that variable.
   {{*derived}}
   {{*env}}
-{{?worker}}# A worker has no port to probe. It is ready once it has run for this long without failing.
-{{?worker}}health: {ready: {run: sleep 15, timeout: 30s, every: 10m}}

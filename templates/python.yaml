@@ -17,5 +17,3 @@ env:
 {{?derived}}  # A value that starts with "from:" is taken from that variable, which flotilla add provides.
   {{*derived}}
   {{*env}}
-{{?worker}}# A worker has no port to probe. It is ready once it has run for this long without failing.
-{{?worker}}health: {ready: {run: sleep 15, timeout: 30s, every: 10m}}

@@ -109,7 +109,6 @@ def split_settings_name_their_variables_and_celery_gets_services() -> None:
     check(project.web["env"]["DJANGO_SECRET_KEY"] == "from:SECRET_KEY" and "--without uwsgi" in project.web["prepare"][0], project.web)
     worker, beat = project.services["shop-worker"], project.services["shop-beat"]
     check("--app config.celery_app:app worker" in worker["run"] and not worker.get("release") and project.web["release"], worker)
-    check(worker["health"]["ready"]["run"] and "ready" not in project.web["health"], "a worker that fails while it starts would be stable")
     check(" beat " in beat["run"] and beat["listen"] == "none" and beat["env"]["CELERY_BROKER_URL"] == "from:REDIS_URL", beat)
 
 

@@ -72,6 +72,13 @@ def a_release_whose_page_fails_never_becomes_stable() -> None:
     check("sesame" not in out + flotilla("why", "broken", code=None) and "is stable" not in out, out)
 
 
+def a_worker_that_crashes_after_its_start_never_becomes_stable() -> None:
+    worker: dict[str, object] = {"listen": "none", "route": [], "adaptive_rollout": True}
+    out = deploy("crashing", 1, {}, run="sleep 0.5; echo 'Error: no broker'; exit 1", **worker)
+    check("release 1 FAILED" in out and "Error: no broker" in out, out)
+    check("is stable" in deploy("working", 0, {}, run="exec sleep 600", health={"start": "2s"}, **worker), "a sound worker failed")
+
+
 def a_redirect_loop_fails_unless_it_sets_a_cookie() -> None:
     out = deploy("loop", 1, {"STATUS": "301"}, verify_route=True)
     check("verify_route: GET /home redirects in a loop" in out, out)
@@ -171,6 +178,7 @@ def a_cdn_that_does_not_use_https_is_reported() -> None:
 # Orders for the hosts of the other cases would slow down the first case.
 CASES = [a_certificate_is_ordered_again_when_dns_changes, a_cdn_that_does_not_use_https_is_reported,
          a_release_whose_page_fails_never_becomes_stable, a_redirect_loop_fails_unless_it_sets_a_cookie,
+         a_worker_that_crashes_after_its_start_never_becomes_stable,
          services_that_notify_or_speak_http2_are_verified, a_5xx_at_the_gateway_changes_the_exit_code_only_with_the_key,
          wrong_dns_records_are_reported, an_adaptive_deploy_returns_when_monitoring_begins, a_missing_runtime_is_reported_before_the_upload]
 

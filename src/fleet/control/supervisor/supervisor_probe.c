@@ -427,7 +427,9 @@ static void on_probe_due(struct loop_timer *timer)
     const struct loop *loop = it->supervisor->controller.loop;
     suspicion_start_attempt(&probe->attempts, loop_now(loop), loop_suspicion_lag(loop));
     probe->is_pending = true;
-    if (kind == LIFECYCLE_METHOD_RUN) {
+    if (kind == LIFECYCLE_METHOD_NONE) {
+        supervised_on_probe_result(it, which, true, BYTES_LITERAL(""));
+    } else if (kind == LIFECYCLE_METHOD_RUN) {
         shim_run_probe(it->shim, which, given->run, given->timeout);
     } else {
         start_network_probe(probe, given, kind, false);
@@ -480,7 +482,8 @@ void supervised_mark_ready_without_probe(struct supervised_instance *it)
         it->lifecycle.was_ready) {
         return;
     }
-    if (lifecycle_probe_method(&it->lifecycle, LIFECYCLE_READY) == LIFECYCLE_METHOD_NONE ||
+    if ((lifecycle_probe_method(&it->lifecycle, LIFECYCLE_READY) == LIFECYCLE_METHOD_NONE &&
+         !it->manifest.rollout.adaptive) ||
         (has_notified(it) && !needs_verification(it))) {
         lifecycle_record_probe(&it->lifecycle, LIFECYCLE_READY, true);
     }

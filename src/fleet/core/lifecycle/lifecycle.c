@@ -8,6 +8,8 @@
 #define COMMAND_INTERVAL_MIN CLK_MS(20)
 /* drain timeout for an instance whose rows were deleted while the server was down */
 #define DRAIN_UNKNOWN CLK_S(30)
+/* With adaptive_rollout, a worker that has no probe is ready once it has run for this long. */
+#define WORKER_TRIAL CLK_S(10)
 
 enum {
     /* During startup, the probe interval is the elapsed time divided by this, which bounds the
@@ -195,6 +197,11 @@ clk_ns lifecycle_probe_interval(const struct instance_lifecycle *lifecycle,
     }
     const struct manifest_probe *given = get_probe_settings(lifecycle, probe);
     const enum lifecycle_probe_method method = lifecycle_probe_method(lifecycle, probe);
+    if (method == LIFECYCLE_METHOD_NONE && probe == LIFECYCLE_READY && !lifecycle->was_ready &&
+        lifecycle->manifest->rollout.adaptive) {
+        const clk_ns trial = min_u64(WORKER_TRIAL, lifecycle->manifest->health.start / 2);
+        return trial - min_u64(trial, now - lifecycle->process_at);
+    }
     if (method == LIFECYCLE_METHOD_NONE || method == LIFECYCLE_METHOD_NOTIFY) {
         return CLK_NEVER;
     }

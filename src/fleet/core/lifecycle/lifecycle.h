@@ -143,7 +143,7 @@ void lifecycle_set_process_state(struct instance_lifecycle *lifecycle,
 /* Restores the readiness of a process that was found running after a server restart and had been
  * ready before. */
 void lifecycle_set_adopted_readiness(struct instance_lifecycle *lifecycle, bool is_ready);
-/* Returns the method to use for a probe. LIFECYCLE_METHOD_NONE means that the probe passes as soon
+/* Returns the method to use for a probe. LIFECYCLE_METHOD_NONE means that the probe passes as long
  * as the process runs. lifecycle->manifest must not be NULL. */
 enum lifecycle_probe_method lifecycle_probe_method(const struct instance_lifecycle *lifecycle,
                                                    enum lifecycle_probe_kind probe);
