@@ -49,6 +49,8 @@
       unless: uses_dockerfile
       set: {volume: '{{volume_name}}-data', data_volume: '{{volume_name}}-data:{{data_dir}}'}
       why: 'It keeps its data in {{data_dir}}, which is the volume {{volume}}.'
+    - when: data_dir
+      add: {steps: '{{name}} keeps its data in {{data_dir}}, which is lost with each container: add a volume for that directory under "volumes"'}
     - when: [sqlite_paths, command]
       unless: [uses_dockerfile, is_next]
       set: {volume: '{{volume_name}}-data', data_volume: '{{volume_name}}-data:.flotilla/data', shown: '{{sqlite_paths}}', paths: '{{sqlite_paths}}'}

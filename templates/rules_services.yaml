@@ -197,8 +197,12 @@
       set: {command: '{{1}}'}
     - when: {has_own_release: '', procfile: '^release[[:blank:]]*:[[:blank:]]*(.+)'}
       set: {release: '{{1}}'}
+    - when: {django: '', settings: MEDIA_ROOT}
+      add: {steps: 'Uploaded files are lost with each container of {{folder}}: add a volume for MEDIA_ROOT under "volumes"'}
     - unset: [bundle, support, problem, is_library, has_volume, django, prepare_note, writable, site]
       set: {description: a Dockerfile, template: dockerfile.yaml}
+    - when: {is_inner: '', last_stage: '\`(.*/)?(postgres|postgis|mysql|mariadb|mongo|redis)([:@ ]|$)'}
+      set: {problem: 'its image is a database ({{2}}), which needs a volume and a password. Use flotilla add, or flotilla import compose.'}
 
 - when: is_top
   first:

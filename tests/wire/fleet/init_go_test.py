@@ -214,6 +214,9 @@ def other_data_files_get_a_volume_or_a_step() -> None:
     file = init({"build.gradle": "org.springframework.boot h2", "src/main/resources/application.properties": "spring.datasource.url=jdbc:h2:file:./data/a"})[0]
     check("shop-data" in json.dumps(file["volumes"]), file)
     check("uploaded files in uploads" in init({"package.json": starts("node a.js"), "a.js": "multer({dest: 'uploads/'})"})[1], "uploads are not reported")
+    file, report = init({"db/Dockerfile": "FROM postgres:16", "notes/Dockerfile": "EXPOSE 80", "notes/go.mod": "", "notes/main.go": program("pocketbase.New()"),
+                         "web/Dockerfile": "EXPOSE 80", "web/Pipfile": "", "web/manage.py": "setdefault('DJANGO_SETTINGS_MODULE', 'a')", "web/a.py": "MEDIA_ROOT = 'a'"})
+    check(set(file["services"]) == {"notes", "web"} and all(text in report for text in ("is a database", "data in pb_data", "volume for MEDIA_ROOT")), report)
 
 
 def the_port_is_the_one_that_the_final_image_serves() -> None:
@@ -221,12 +224,19 @@ def the_port_is_the_one_that_the_final_image_serves() -> None:
         check(init({"Dockerfile": text})[0]["port"] == 81, text)
 
 
+def a_line_separator_in_a_command_adds_no_key() -> None:
+    for separator in "\x85\u2028\u2029":
+        file = init({"pom.xml": "<a>org.springframework.boot</a>", "Procfile": f"web: java -jar target/a.jar a{separator}exclusive: true"})[0]
+        check(not file["exclusive"] and file["run"].endswith("exclusive: true"), file)
+
+
 def minified_code_and_braces_in_names_do_not_stall_the_search() -> None:
     init({**commands("a"), "{a,b}" * 40 + ".go": ""})
     init({"package.json": starts("node a.js"), "a.min.js": 'open("sqlite:a.db"),resolve(a),' * 100_000})
 
 
-CASES = [a_single_application_keeps_its_kind_and_the_name_of_its_directory, internal_services_and_paths_get_no_route, a_site_does_not_serve_keys_or_programs,
+CASES = [a_line_separator_in_a_command_adds_no_key,
+         a_single_application_keeps_its_kind_and_the_name_of_its_directory, internal_services_and_paths_get_no_route, a_site_does_not_serve_keys_or_programs,
          other_data_files_get_a_volume_or_a_step, the_port_is_the_one_that_the_final_image_serves, minified_code_and_braces_in_names_do_not_stall_the_search,
          each_command_is_judged_by_the_packages_that_it_imports, a_route_below_a_prefix_is_no_probe, the_modules_of_a_go_workspace_are_services,
          the_subcommand_of_the_server_is_passed, an_embedded_front_end_is_built_first, a_front_end_reaches_its_back_end, a_connection_string_gets_the_added_database,

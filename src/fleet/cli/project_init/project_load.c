@@ -162,8 +162,23 @@ static enum err append_lines(struct bytes rest, size_t max, struct buf *to)
     return ERR_OK;
 }
 
+/* YAML also ends a line at U+0085, U+2028 and U+2029, so they would split a line of the result. */
+static void blank_line_separators(struct buf *text, size_t from)
+{
+    static const char *const SEPARATORS[] = {"\xc2\x85", "\xe2\x80\xa8", "\xe2\x80\xa9"};
+    for (size_t i = 0; i < COUNT_OF(SEPARATORS) && from < text->len; i++) {
+        const size_t len = strlen(SEPARATORS[i]);
+        uint8_t *at = text->data + from;
+        while ((at = memmem(at, (size_t)(text->data + text->len - at), SEPARATORS[i], len)) !=
+               NULL) {
+            memset(at, ' ', len);
+        }
+    }
+}
+
 enum err project_load_file(struct detected_project *p, const char *name, struct buf *to)
 {
+    const size_t start = to->len;
     const struct bytes text = project_read_file(p, name);
     struct key_path path = {.depth = 0};
     json_t *json = NULL;
@@ -190,6 +205,7 @@ enum err project_load_file(struct detected_project *p, const char *name, struct 
         const bool is_code = fnmatch("*.@(?([cm])[jt]s?(x)|go|py|php)", name, FNM_EXTMATCH) == 0;
         err = append_lines(text, is_code ? SOURCE_LINE_MAX : SIZE_MAX, to);
     }
+    blank_line_separators(to, start);
     json_decref(json);
     buf_done(&path.text);
     return err;
