@@ -278,6 +278,8 @@
         flags:
           - -Deureka.client.service-url.defaultZone=http://$EUREKA_ADDR/eureka
           - -Deureka.instance.prefer-ip-address=true -Deureka.instance.ip-address=$HOST
+          # With the client's own defaults, callers find a new instance only after up to 65 s.
+          - -Deureka.client.registry-fetch-interval-seconds=5 -Dspring.cloud.loadbalancer.cache.ttl=5s
         image_env: 'SPRING_APPLICATION_JSON: ''{"eureka.client.service-url.defaultZone": "http://${EUREKA_ADDR}/eureka", "eureka.instance.prefer-ip-address": true}'''
       why: It depends on the Eureka client, so it uses the registry of Flotilla (registry:eureka).
     - when: {libraries: 'starter.consul'}
