@@ -65,6 +65,12 @@
           why: 'It keeps the SQLite database {{2}}, which is stored on the volume {{volume}}.'
     - when: has_sqlite
       add: {steps: '{{name}} uses SQLite, and its file has no volume yet: add one under "volumes", and configure the database''s path in it'}
+    # A directory with such a name that the code creates holds the application's data.
+    - when: {template: node, source: ['\b(mkdir(Sync)?|multer)\(', '(\|\||\?\?|[=:]|mkdir(Sync)?\() *["''](\./(data|uploads|storage)/?|(uploads)/)["'']']}
+      set: {data_dir: '{{4}}{{5}}'}
+      no_file: '{{data_dir}}/*'
+      set: {volume: '{{volume_name}}-data', data_volume: '{{volume_name}}-data:{{below}}{{data_dir}}'}
+      why: 'It keeps its data in {{data_dir}}, which is the volume {{volume}}.'
 
 # "flotilla add" chooses its own names and passwords, so a host in the code gets the server that Compose defines for it.
 - when: is_top

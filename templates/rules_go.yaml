@@ -27,12 +27,14 @@
           add: {main_packages: './{{go_file|dir}}'}
     - replace: [main_packages, '/$', '']
     # A Procfile names the binary by the last part of its package's path.
-    - when: {command: '^(\./)?(bin/)?([A-Za-z0-9_-]+)( .*)?$'}
+    - when: {command: '^(\./)?(bin/)?([A-Za-z0-9_-][A-Za-z0-9_.-]*)( .*)?$'}
       set: {binary: '{{3}}', arguments: '{{4}}'}
       first:
         - when: {main_packages: '^(.*/{{binary}})$'}
           set: {main_package: '{{1}}'}
-        - unless: {binary: '^(sh|bash|go|make|env)$'}
+        - when: {import_path: '(^|/){{binary}}(/v[0-9]+)?$', main_packages: '^\.$'}
+          set: {main_package: .}
+        - unless: {binary: '^(sh|bash|go|make|env)$|\.'}
           when: {main_packages: '^(\.)$|\`(.*)\'''}
           set: {main_package: '{{1}}{{2}}'}
     - when: {command: '^go run (\.[A-Za-z0-9_./-]*|([A-Za-z0-9_./-]*/)?[a-z_]+\.go)( .*)?$'}

@@ -44,6 +44,10 @@
     - when: {template: 'python|django|node|go', source: '([mM]kdir[A-Za-z]*|makedirs|FileHandler|filename)[(:= ]+["''](\./)?(logs?|tmp)["''/]'}
       add: {writable: '{{below}}{{3}}'}
       why: 'It writes to {{3}}, so each instance gets its own copy of that directory.'
+    # Without a compiler for assets, such a file may be an upload, which must not be lost with the instance.
+    - when: {template: node, libraries: '\.(uglify-js|terser|clean-css|sass|less|esbuild)=', source: 'writeFileSync\((__dirname *\+ *)?["''`](\.?/)?(static|public|dist|build)/'}
+      add: {writable: '{{below}}{{3}}'}
+      why: 'It generates files in {{3}}, so each instance gets its own copy of that directory.'
     - when: {libraries: 'nats-io/nats\.go|\.nats=|nats-py|jnats'}
       add: {steps: '{{name}} has a NATS client: add its streams and subjects to "needs", as queue:STREAM or subject:SUBJECT'}
     - unless: has_own_database
@@ -72,6 +76,17 @@
         - when: url_variable
           add: {env: '{{url_variable}}: postgres://app:${secret:db-password}@${DB_HOST}:${DB_PORT}/app', provided: '{{url_variable}}'}
           why: 'It reads {{url_variable}}, which gets the address of the database that flotilla add creates.'
+
+    # Libraries for configuration put the application's prefix before the name of each variable.
+    - when: {database: postgres, language: go, source: '(PrefixLookuper|SetEnvPrefix|envconfig\.Process)\("([A-Za-z][A-Za-z0-9]*)_?"'}
+      set: {prefix: '{{2|upper}}'}
+      when: {source: '"((DATABASE|DB)_URL)[",]'}
+      set: {variable: '{{prefix}}_{{1}}'}
+      add: {env: '{{variable}}: postgres://app:${secret:db-password}@${DB_HOST}:${DB_PORT}/app', provided: '{{variable}}'}
+      why: 'It reads {{variable}}, which gets the address of the database that flotilla add creates.'
+    - when: {database: '', language: go, source: '"((RUN|AUTO)_MIGRAT(E|IONS?)|MIGRATE_ON_START(UP)?)[",]'}
+      add: {env: '{{1}}: ''true''', provided: '{{1}}'}
+      why: 'It reads {{1}}, which is set so that it creates its tables.'
 
     # Variables such as DB_USER get the settings that "flotilla add" writes. Without a variable for the port, the
     # application needs the standard port, which only the name "db" has.
@@ -245,6 +260,16 @@
       set: {entry_reason: '{{project.entry_reason}}'}
     - when: project.several
       why: 'It is the entry point and gets the route, because {{entry_reason}}.'
+    # The application's own address is often a variable, whose default suits only development.
+    - unless: site
+      each: {source: '\b((SITE|APP|PUBLIC|ROOT|EXTERNAL)_URL|SITE_ROOT)["'']?[]), |?]+(or |default=)?["'']http://(localhost|127\.0\.0\.1)(:[0-9]+)?(/?)["'']'}
+      set: {variable: '{{1}}', slash: '{{6}}'}
+      unless: {provided: '^{{variable}}$'}
+      first:
+        - when: {project.host: '^[A-Za-z0-9.-]+$'}
+          add: {env: '{{variable}}: https://{{project.host}}{{slash}}'}
+          why: 'It reads {{variable}}, which gets its public address.'
+        - add: {steps: 'Set {{variable}} under "env" to the public address of {{name}}'}
     # A static site cannot pass on requests as its development server does, so that path gets a route to the API.
     - when: [is_front_end, project.several]
       load: {scripts: '**/*.{js,jsx,ts,tsx,vue,svelte}', dotenv: '.env{.production,,.example,.sample,.development}'}

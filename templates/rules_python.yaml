@@ -6,6 +6,8 @@
   load: {libraries: '{requirements{,[-_.]prod*}.txt,requirements/{base,common,prod*}.txt,pyproject.toml,Pipfile,setup.py,setup.cfg}', source: '**/*.py'}
   then:
     - replace: [libraries, '^[[:blank:]]*#.*', '']
+    # Packages for development are not installed.
+    - replace: [libraries, '^\[(dependency-groups|dev-packages|tool\.poetry\.(dev-|group\.(dev|test)\.)dependencies)]\n(([^[].*)?\n)*', '']
     - replace: [source, '^[[:blank:]]*#.*\n', '']
     - file: 'src/{,*/}*.py'
       no_file: src/__init__.py
@@ -151,7 +153,7 @@
       set: {framework: Dash, wsgi: '{{1}}.server'}
       # A Dash project with several files has its layout in index.py.
       then: [{file: {index.py: '^from app import (.*, *)?app\b'}}]
-    - when: {source: '\b(Flask|APIFlask|Bottle)\('}
+    - when: {source: '\b(Flask|APIFlask|Bottle)(\(|\):)'}
       set: {framework: '{{1}}'}
       first:
         - file: {'{wsgi,main,run,server,application}.py': '^from [a-z_.]+ import (.*, *)?(app|application) *(,|#|$)'}
@@ -165,6 +167,7 @@
   then:
     - first: [{when: asgi, set: {module: '{{file}}'}}, {when: wsgi, set: {module: '{{file}}'}}]
       when: module
+      set: {application_file: '{{module}}'}
       why: '{{module}} defines the application.'
       then:
         - when: {command: '^(python3? -m )?(flask\b[^;&]* run|fastapi dev)\b'}
@@ -205,6 +208,9 @@
             - replace: [target, '.*\(\)', '"{{module}}:{{wsgi}}"']
             - when: {framework: Dash}
               set: {target: "'pkgutil:resolve_name(\"{{target}}\")'"}
+            # Threads do not work once gevent has patched the standard library.
+            - file: {'{{application_file}}': '\bmonkey\.patch_all\('}
+              set: {options: --worker-class gevent}
             # Each connection of Socket.IO occupies a thread, unless the project has a library for coroutines.
             - when: {source: '\bSocketIO\('}
               first:

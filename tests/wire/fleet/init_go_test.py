@@ -235,7 +235,22 @@ def minified_code_and_braces_in_names_do_not_stall_the_search() -> None:
     init({"package.json": starts("node a.js"), "a.min.js": 'open("sqlite:a.db"),resolve(a),' * 100_000})
 
 
-CASES = [a_line_separator_in_a_command_adds_no_key,
+def a_procfile_may_name_a_module_with_a_dot() -> None:
+    file = init({"go.mod": "module shop.example/v2\n", "main.go": program(LISTEN), "Procfile": "web: shop.example -v"})[0]
+    check(file["run"] == f"{BINARY} -v", file)
+
+
+def variables_get_the_prefix_the_migrations_and_the_public_address() -> None:
+    files = {"go.mod": "require github.com/jackc/pgx v1", "main.go": program(
+        'viper.SetEnvPrefix("shop")', 'get("DATABASE_URL")', 'get("SITE_URL", "http://localhost:8080/")', 'get("MAIL_URL", "http://localhost:1")')}
+    env = init(files, "--host", "shop.example.com")[0]["env"]
+    check(env["SHOP_DATABASE_URL"].startswith("postgres://") and env["SITE_URL"] == "https://shop.example.com/" and "MAIL_URL" not in env, env)
+    file, report = init({**files, "main.go": program('get("RUN_MIGRATIONS")', 'get("SITE_URL", "http://localhost")')})
+    check(file["env"]["RUN_MIGRATIONS"] == "true" and "Set SITE_URL" in report, (file, report))
+
+
+CASES = [a_procfile_may_name_a_module_with_a_dot, variables_get_the_prefix_the_migrations_and_the_public_address,
+         a_line_separator_in_a_command_adds_no_key,
          a_single_application_keeps_its_kind_and_the_name_of_its_directory, internal_services_and_paths_get_no_route, a_site_does_not_serve_keys_or_programs,
          other_data_files_get_a_volume_or_a_step, the_port_is_the_one_that_the_final_image_serves, minified_code_and_braces_in_names_do_not_stall_the_search,
          each_command_is_judged_by_the_packages_that_it_imports, a_route_below_a_prefix_is_no_probe, the_modules_of_a_go_workspace_are_services,

@@ -192,7 +192,16 @@ def a_newer_node_is_supplied_or_reported() -> None:
         server.shutdown()
 
 
-CASES = [a_server_gets_a_production_command, a_site_is_built_for_the_top_of_its_host, the_lock_file_selects_the_package_manager_and_its_version,
+def generated_files_are_writable_and_data_gets_a_volume() -> None:
+    code = "fs.writeFileSync('./public/' + name, text); const store = options.path || './data'; fs.mkdir(store);"
+    file = service_file({"package.json": package("terser", start="node a.js"), "a.js": code})
+    check(file["writable"] == ["public"] and file["volumes"] == ["shop-data:data"], file)
+    file = service_file({"package.json": package("multer", start="node a.js"), "a.js": code, "data/words.json": ""})
+    check(not file.get("writable") and not file.get("volumes"), "uploads would be lost, or the project's files hidden")
+
+
+CASES = [generated_files_are_writable_and_data_gets_a_volume,
+         a_server_gets_a_production_command, a_site_is_built_for_the_top_of_its_host, the_lock_file_selects_the_package_manager_and_its_version,
          a_server_gets_the_front_end_that_it_serves, shared_packages_are_built_in_the_order_of_their_dependencies, the_applications_of_nx_are_services,
          variables_are_connected_or_listed, sveltekit_gets_its_node_adapter, the_links_of_a_standalone_server_stay_valid,
          a_newer_node_is_supplied_or_reported]

@@ -75,6 +75,8 @@ def each_framework_gets_a_production_server() -> None:
         ({"app.py": FLASK, "Procfile": "web: flask run"}, "gunicorn app:app "),
         ({"app.py": FLASK, "Procfile": "web: gunicorn -b 0.0.0.0:8000 --reload app:app"}, "gunicorn -b 0.0.0.0:$PORT app:app"),
         ({"app.py": FLASK + "io = SocketIO(app)", "requirements.txt": "gevent"}, "--worker-class gevent"),
+        ({"shop/__init__.py": "class Shop(Flask):\n    pass", "wsgi.py": "monkey.patch_all()\napp = create_app()", "requirements.txt": ""},
+         "gunicorn wsgi:app --bind $HOST:$PORT --worker-class gevent"),
         ({"app.py": "app = dash.Dash(__name__)"}, """gunicorn 'pkgutil:resolve_name("app:app.server")' """),
         ({"app.py": "import gradio as gr\ndemo.launch()"}, "GRADIO_SERVER_PORT=$PORT python3 app.py"),
         ({"manage.py": MANAGE, "Procfile": "web: python manage.py runserver"}, "-m gunicorn "),
@@ -120,6 +122,11 @@ def variables_get_the_parts_of_the_added_database() -> None:
     code = "import os; print(os.getenv('POSTGRES_PASSWORD'), os.getenv('DATABASE_URL'))"
     check(project.evaluate(code, DATABASE_URL="postgresql://a:b%40@c/d") == "b@ postgresql+asyncpg://a:b%40@c/d", project.web)
     check(project.evaluate(code) == "None None", "a reference was left as a value")
+
+
+def a_driver_for_development_selects_no_database() -> None:
+    pyproject = '[project]\ndependencies = ["pymysql"]\n[dependency-groups]\ndev = [\n    "psycopg2",\n]\n'
+    check("add mysql" in (report := Project({"app.py": FLASK, "pyproject.toml": pyproject}).report), report)
 
 
 def sqlite_files_are_kept_in_a_volume() -> None:
@@ -177,7 +184,8 @@ def a_server_gets_the_site_that_it_serves_from_outside_its_directory() -> None:
 
 if __name__ == "__main__":
     with HOME:
-        sys.exit(run_cases([each_framework_gets_a_production_server, the_asgi_application_is_found,
+        sys.exit(run_cases([a_driver_for_development_selects_no_database,
+                            each_framework_gets_a_production_server, the_asgi_application_is_found,
                             split_settings_name_their_variables_and_celery_gets_services, variables_get_the_parts_of_the_added_database,
                             sqlite_files_are_kept_in_a_volume, a_lock_file_comes_before_requirements, requirements_are_read_as_tools_save_them,
                             a_python_that_cannot_be_supplied_is_reported, an_embedded_front_end_calls_its_own_origin,
