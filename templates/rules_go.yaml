@@ -133,8 +133,9 @@
       unless: {source: '"(github.com/glebarez|modernc.org)/sqlite"'}
       set: {cgo: 'CGO_ENABLED=1 '}
       why: One of its libraries needs cgo, and therefore a C compiler on this machine.
-    - when: {source: '"github.com/lib/pq"', libraries: 'lib/pq v1\.([0-9]|10)\.'}
-      add: {env: ['# Without this, lib/pq requires TLS, which the server of flotilla add postgres does not offer.', 'PGSSLMODE: disable']}
+    - when: {source: '"github.com/lib/pq"'}
+      first: [{when: {libraries: 'lib/pq v1\.([0-9]|1[01])\.'}, set: {ssl_mode: disable}}, {set: {ssl_mode: prefer}}]
+      add: {env: ['# Without this, lib/pq requires TLS, which the server of flotilla add postgres does not offer.', 'PGSSLMODE: {{ssl_mode}}']}
     - each: {source: '`.*\benv(config)?:"([A-Z][A-Z0-9_]*)(,required|,notEmpty|".*required:"true)'}
       add: {required: '{{2}}'}
     - file: '**/*.templ'

@@ -245,7 +245,8 @@
           why: '{{file}} prepares the database before each release.'
         - when: {wsgi: '', libraries: '[fF]lask.[mM]igrate'}
           file: migrations/env.py
-          set: {release: 'python3 -m flask --app {{module}} db upgrade'}
+          # Flask has the option --app only since version 2.2.
+          set: {release: 'FLASK_APP={{module}} python3 -m flask db upgrade'}
           why: Flask-Migrate migrates the database before each release.
         - when: {libraries: '[aA]lembic'}
           file: alembic.ini

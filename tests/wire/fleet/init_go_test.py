@@ -126,6 +126,8 @@ def a_front_end_reaches_its_back_end() -> None:
 def a_connection_string_gets_the_added_database() -> None:
     service, report = init({"go.mod": "require github.com/lib/pq v1.10.9 // indirect", "main.go": program('os.Getenv("DB_DSN")', top='import _ "github.com/lib/pq"')})
     check("flotilla add postgres" in report and service["env"]["DB_DSN"].startswith("postgres://") and service["env"]["PGSSLMODE"] == "disable", service)
+    service = init({"go.mod": "require github.com/lib/pq v1.12.3", "main.go": program(top='import _ "github.com/lib/pq"')})[0]
+    check(service["env"].get("PGSSLMODE") == "prefer", service)
 
 
 def the_binary_that_a_dockerfile_copies_is_built_first() -> None:
