@@ -16,6 +16,8 @@ def use_packages() -> None:
     packages, bundled = f"{VENDOR}/{version}-{machine}", f"{VENDOR}/python-{machine}"
     if os.path.isdir(packages):
         os.environ["PYTHONPATH"] = ":".join(os.path.abspath(path) for path in os.environ["PYTHONPATH"].split(":"))
+        # As in a virtual environment, the node's own packages are hidden, because their versions may conflict with these.
+        sys.path[:] = [path for path in sys.path if path not in site.getsitepackages()]
         sys.path.insert(sys.path.index(HERE) + 1, packages)
         site.addsitedir(packages)
         if "STATE_DIRECTORY" in os.environ:

@@ -134,6 +134,11 @@ def old_versions_of_flask_can_migrate() -> None:
     check("FLASK_APP=app python3 -m flask db upgrade" in str(web["release"]), web)
 
 
+def the_packages_of_the_node_are_hidden() -> None:
+    visible = Project({"app.py": FLASK}).evaluate("import site, sys; print(*set(sys.path) & set(site.getsitepackages()))")
+    check(not visible, visible)
+
+
 def sqlite_files_are_kept_in_a_volume() -> None:
     project = Project({"app.py": FLASK + "import sqlite3\nsqlite3.connect('data/shop.db')", "data/shop.db": ""})
     check(project.web["volumes"] == ["shop-data:.flotilla/data"], project.web)
@@ -189,7 +194,7 @@ def a_server_gets_the_site_that_it_serves_from_outside_its_directory() -> None:
 
 if __name__ == "__main__":
     with HOME:
-        sys.exit(run_cases([a_driver_for_development_selects_no_database, old_versions_of_flask_can_migrate,
+        sys.exit(run_cases([a_driver_for_development_selects_no_database, old_versions_of_flask_can_migrate, the_packages_of_the_node_are_hidden,
                             each_framework_gets_a_production_server, the_asgi_application_is_found,
                             split_settings_name_their_variables_and_celery_gets_services, variables_get_the_parts_of_the_added_database,
                             sqlite_files_are_kept_in_a_volume, a_lock_file_comes_before_requirements, requirements_are_read_as_tools_save_them,
