@@ -179,6 +179,11 @@ def a_renamed_volume_or_project_does_not_start_empty_without_a_warning() -> None
     expect(deploy_wiki("wiki", "articles"), "wiki-articles is new and starts empty", "flotilla volume backup wiki-text")
     expect(deploy_wiki("docs", "articles"), "docs-articles is new and starts empty", "flotilla volume backup wiki-articles")
 
+    other = WORKER | {"name": "forum", "project": "forum", "volumes": "posts"}
+    (site.lib / "home/forum.json").write_text(json.dumps(other))
+    (site.lib / "home/blog.json").write_text(json.dumps(other | {"name": "blog", "project": "blog", "prepare": "flotilla deploy forum.json"}))
+    check("starts empty" not in site.flotilla("deploy blog.json"), "a project that was deployed during the build was taken for the old name")
+
 
 def a_dump_waits_for_the_final_server_and_loads_despite_initialization_scripts() -> str | None:
     if not all(map(shutil.which, ["runc", "catatonit", "bsdtar", "nft", "busybox", "skopeo"])):

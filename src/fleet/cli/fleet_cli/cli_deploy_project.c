@@ -619,8 +619,9 @@ void cli_deploy_learn_name(const struct deploy_command *d, struct deploy_service
         strcmp(name, s->name) == 0) {
         return;
     }
-    if (find_member(d, manifest_short_name(&s->manifest)) == NULL &&
-        !cli_deploy_is_environment(d)) {
+    const struct bytes short_name = manifest_short_name(&s->manifest);
+    if (find_member(d, short_name) == NULL && !cli_deploy_is_environment(d) &&
+        !bytes_eq_str(short_name, name)) {
         cli_fleet_print(&s->work,
                         "%s: the name is taken, so this service is %s outside its project", s->name,
                         name);

@@ -120,9 +120,12 @@ static bool file_has_volume(const struct deploy_command *d, const char *volume)
     return false;
 }
 
-/* True if the file's project is new, and has all services of the deployed `project`. */
-static bool may_be_renamed_project(const struct deploy_command *d, const char *project)
+/* True if the file's project is new, and has all services of the deployed `project`. A project that
+ * `is_running` but is not listed was deployed during the build, and is therefore another one. */
+static bool may_be_renamed_project(const struct deploy_command *d, const char *project,
+                                   bool is_running)
 {
+    bool is_listed = false;
     JSON_IN_FOREACH (service, json_object_get(d->deployed, "services")) {
         bool is_in_file = false;
         for (size_t i = 0; i < d->count; i++) {
@@ -134,8 +137,9 @@ static bool may_be_renamed_project(const struct deploy_command *d, const char *p
              (!is_in_file || client_text(service, "environment")[0] != '\0'))) {
             return false;
         }
+        is_listed = is_listed || cli_fleet_field_is(service, "project", project);
     }
-    return d->deployed != NULL && !cli_deploy_is_environment(d);
+    return d->deployed != NULL && !cli_deploy_is_environment(d) && (is_listed || !is_running);
 }
 
 /* True if the service drops the volume `old`, or had it under another name of its project.
@@ -155,7 +159,7 @@ static bool may_be_old_name(const struct deploy_command *d,
     const char *project = client_text(old, "project");
     return bytes_eq(bytes_from(name, at), short_name) && (at == 0 || name.data[at - 1] == '-') &&
            (project[0] != '\0' || json_array_size(users) == 0) &&
-           may_be_renamed_project(d, project);
+           may_be_renamed_project(d, project, json_array_size(users) > 0);
 }
 
 static void warn_of_renamed_volumes(const struct deploy_command *d,
