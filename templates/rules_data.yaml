@@ -72,6 +72,16 @@
       set: {volume: '{{volume_name}}-data', data_volume: '{{volume_name}}-data:{{below}}{{data_dir}}'}
       why: 'It keeps its data in {{data_dir}}, which is the volume {{volume}}.'
 
+# These paths are computed, so the user must name the directory.
+- when: service
+  unless: [site, process, volume, django]
+  then:
+    - when: {source: '\bUPLOADS?_(FOLDER|DIR)'}
+      unless: {steps: stores uploaded files}
+      add: {steps: '{{name}} has a directory for uploaded files, which needs a volume: add one for that directory under "volumes"'}
+    - when: {source: 'os\.User(Home|Config)Dir\(|\bgap\.User\b|xdg\.Data|\bhomedir\(\)|Path\.home\(|expanduser\(["'']~|user_data_(dir|path)|"user\.home"'}
+      add: {steps: '{{name}} uses its home directory, which is emptied with each release: if it keeps data there, add a volume under "volumes" and configure that path'}
+
 # "flotilla add" chooses its own names and passwords, so a host in the code gets the server that Compose defines for it.
 - when: is_top
   file: '{compose,docker-compose}.{yaml,yml}'

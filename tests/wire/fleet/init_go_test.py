@@ -216,6 +216,8 @@ def other_data_files_get_a_volume_or_a_step() -> None:
     file = init({"build.gradle": "org.springframework.boot h2", "src/main/resources/application.properties": "spring.datasource.url=jdbc:h2:file:./data/a"})[0]
     check("shop-data" in json.dumps(file["volumes"]), file)
     check("uploaded files in uploads" in init({"package.json": starts("node a.js"), "a.js": "multer({dest: 'uploads/'})"})[1], "uploads are not reported")
+    check("its home directory" in init({**MODULE, "main.go": program("os.UserHomeDir()", LISTEN)})[1], "the home directory is not reported")
+    check("directory for uploaded files" in init({"app.py": "app = Flask(__name__)\nUPLOAD_FOLDER = find()"})[1], "a computed directory is not reported")
     file, report = init({"db/Dockerfile": "FROM postgres:16", "notes/Dockerfile": "EXPOSE 80", "notes/go.mod": "", "notes/main.go": program("pocketbase.New()"),
                          "web/Dockerfile": "EXPOSE 80", "web/Pipfile": "", "web/manage.py": "setdefault('DJANGO_SETTINGS_MODULE', 'a')", "web/a.py": "MEDIA_ROOT = 'a'"})
     check(set(file["services"]) == {"notes", "web"} and all(text in report for text in ("is a database", "data in pb_data", "volume for MEDIA_ROOT")), report)
