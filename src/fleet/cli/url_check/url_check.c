@@ -102,6 +102,7 @@ static void report_address(const struct url_check *c, const struct net_addr *add
     const char *advice = "correct the record, so that it points at the nodes";
     if (result->err != ERR_OK) {
         finding = "which this machine cannot reach: ";
+        advice = "if that is a node, check that it is running; otherwise correct the record";
     } else if (is_redirect_to_itself(c, reply)) {
         finding = "where HTTPS redirects in a loop";
         advice = "if that is a CDN or a proxy, make it use HTTPS to the nodes";
