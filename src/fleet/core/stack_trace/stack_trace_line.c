@@ -22,12 +22,15 @@ static bool ends(struct bytes text, const char *suffix)
 
 static bool contains(struct bytes text, const char *part)
 {
-    return text.len > 0 && memmem(text.data, text.len, part, strlen(part)) != NULL;
+    while (text.len > 0 && !begins(text, part)) {
+        text = bytes_from(text, 1 + bytes_find(bytes_from(text, 1), (uint8_t)part[0]));
+    }
+    return text.len > 0;
 }
 
 static bool is_one_of(uint8_t c, const char *set)
 {
-    return c != 0 && strchr(set, c) != NULL;
+    return bytes_find(bytes_of_str(set), c) < strlen(set);
 }
 
 static struct bytes skip_all(struct bytes text, const char *set)
