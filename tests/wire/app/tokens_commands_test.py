@@ -349,7 +349,8 @@ def control_characters_are_escaped_on_a_terminal_and_raw_in_a_pipe() -> None:
                      "queue peek LOUD", "queue peek LOUD 1 --raw", "config diff shared/", "logs loud", "job run loud", "job list loud 1",
                      "releases loud 1", "deploy loud.yaml --check", "services noisy", "service noisy", "changes"):
             shown = on_terminal(*line.split())
-            check(not re.search("[\x1b\x07\x9b]", shown) and ("title" in shown or line in ("kv get loud --json", "changes")), f"{line}: {shown!r}")
+            visible = "2J" if line.startswith("job ") else "title"  # a task's last output is quoted without its escape sequences
+            check(not re.search("[\x1b\x07\x9b]", shown) and (visible in shown or line in ("kv get loud --json", "changes")), f"{line}: {shown!r}")
         for line, raw in (("kv get loud", TITLE), ("zk get /loud", TITLE), ("access policy show loud", rules), ("queue peek LOUD 1 --raw", TITLE)):
             check(run(*line.split(), **root) == raw, f"{line} is not raw in a pipe")
 
