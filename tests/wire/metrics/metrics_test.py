@@ -294,6 +294,8 @@ def acknowledged_samples_survive_the_loss_of_each_node() -> None:
             restart(at)
         equal(write(request, (at + 1) % 3).status, 204)
     becomes(f"count_over_time({name}[10m])", [1, 1, 1])
+    for node in CLUSTER.nodes:  # later cases expect responses without warnings
+        wait_until("the nodes are connected", lambda at=node: "warnings" not in rig.ask(at.http, "GET", "/prometheus/api/v1/labels").json())
 
 
 def a_bad_series_costs_only_itself() -> None:
