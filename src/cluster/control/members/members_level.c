@@ -174,6 +174,10 @@ void members_level_tick(struct members *members)
     if (node_is_young(members->node)) {
         end_startup_wait_if_due(members, &scan.view, now);
     }
+    /* After a restart, writes no longer wait for a new cluster's raise, so look again soon. */
+    if (scan.is_founding && level_raise_is_due(&scan.view, now)) {
+        members->hurries_until = max_u64(members->hurries_until, now + 1);
+    }
     publish_why_level_raise_waits(members, &scan, now);
     if (!members->raising && node_is_leader(members->node) && level_raise_is_due(&scan.view, now)) {
         propose_level_raise(members, &scan);
