@@ -89,6 +89,7 @@ def check_commands(rows: list[tuple[dict[str, str | bytes], str, str]]) -> None:
 def init_detects_each_kind_of_project() -> None:
     check_commands([
         ({"package.json": START}, NODE + "node x.js", "Node.js"),
+        ({"package.json": package(start="node a.js\nnode b.js &&\n\nnode\\\n c.js")}, NODE + "node a.js; node b.js && node c.js", "Node.js"),
         ({"package.json": '{"main": "web.js"}', "web.js": ""}, NODE + "node web.js", "Node.js"),
         ({"package.json": '{"scripts": {"start": "nodemon a.js"}}', ".env": "A=1"}, NODE + "node a.js", ".env is not uploaded"),
         ({"package.json": '{"scripts": {"build": "next build"}}'}, NODE + "HOSTNAME=$HOST node server.js", "Next.js"),

@@ -34,13 +34,20 @@ static void pop_key(struct key_path *path)
     path->text.len = path->depth > 0 ? path->start[--path->depth] : 0;
 }
 
+/* Joins the lines of `value`. In a package's script, a line break also ends a command. */
 static enum err append_setting(const struct key_path *path, struct bytes value, struct buf *to)
 {
     TRY(buf_append(to, bytes_of(path->text.data, path->text.len - (path->depth > 0 ? 1 : 0))));
     TRY(buf_printf(to, "="));
-    for (const char *gap = ""; value.len > 0; gap = " ") {
-        const struct bytes line = project_take_line(&value);
-        TRY(buf_printf(to, "%s%.*s", gap, BYTES_PRINT(line)));
+    const bool is_script = bytes_has_prefix(buf_bytes(&path->text), BYTES_LITERAL("scripts."));
+    for (const char *gap = ""; value.len > 0;) {
+        struct bytes line = project_take_line(&value);
+        if (line.len > 0) {
+            const uint8_t last = line.data[line.len - 1];
+            line.len -= is_script && last == '\\' ? 1 : 0;
+            TRY(buf_printf(to, "%s%.*s", gap, BYTES_PRINT(line)));
+            gap = is_script && strchr("&|;\\", last) == NULL ? "; " : " ";
+        }
     }
     return buf_printf(to, "\n");
 }
