@@ -11,7 +11,7 @@
 
 #define CONFIG_FLAG "-config.file="
 
-/* The reading of one configuration file. */
+/* The state while one Prometheus configuration file is read. */
 struct scrape_reader {
     const struct compose_service *server;
     struct compose_service *drafts;

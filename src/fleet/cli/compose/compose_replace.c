@@ -11,7 +11,7 @@
 #include <fnmatch.h>
 
 /* The patterns in this file are for fnmatch(3) with FNM_EXTMATCH, and ignore case. */
-struct product {
+struct replaceable_product {
     const char *name;
     const char *images;    /* matches the image without its tag, or the build context */
     const char *ports;     /* matches the server's ports whose protocols the node serves */
@@ -26,7 +26,7 @@ struct product {
 
 /* clang-format off */
 #define COLLECTORS "*otel*collector*|*opentelemetry-collector*|*/alloy"
-static const struct product PRODUCTS[] = {
+static const struct replaceable_product PRODUCTS[] = {
     {"Eureka", "?(*[-_/])eureka?(?([-_])@(server|service))", "*", "8761", "registry:eureka",
      {"EUREKA_CLIENT_SERVICEURL_DEFAULTZONE", "${EUREKA_URL}"}, .is_known_by_port = true},
     {"Consul", "?(*/)consul", "8500", "8500", "registry:consul", .keeps_data = true},
@@ -45,7 +45,7 @@ static const struct product PRODUCTS[] = {
 /* The attempt to replace one service. */
 struct replacement {
     struct compose_service *server;
-    const struct product *product;
+    const struct replaceable_product *product;
     const char *obstacles; /* ", but" and why the project may need the server, or "" */
     size_t references;     /* how often the other services name the server */
 };
@@ -67,10 +67,11 @@ static bool has_image(const struct compose_service *service, const char *pattern
                                                    (int)(last + strcspn(last, ":@") - text), text));
 }
 
-static const struct product *recognize(const struct compose_service *service)
+static const struct replaceable_product *recognize(const struct compose_service *service)
 {
     const struct bytes port = json_in_text(json_object_get(service->out, "port"));
-    for (const struct product *at = PRODUCTS; at < PRODUCTS + COUNT_OF(PRODUCTS); at++) {
+    for (const struct replaceable_product *at = PRODUCTS; at < PRODUCTS + COUNT_OF(PRODUCTS);
+         at++) {
         if (has_image(service, at->images) ||
             (at->is_known_by_port && bytes_eq_str(port, at->node_port) &&
              !has_image(service, NOT_ONLY_REGISTRIES))) {
@@ -144,7 +145,7 @@ static void connect_to_node(struct replacement *r, struct compose_service *clien
 {
     static const char *const KEYS[] = {"env", "container.args", "container.entrypoint", "health"};
     struct compose_project *project = client->project;
-    const struct product *product = r->product;
+    const struct replaceable_product *product = r->product;
     const bool is_other = compose_has_database_name(client) || has_image(client, NOT_APPLICATIONS);
     const size_t references = r->references;
     json_t *hosts = compose_retain(project, json_pack("[s]", r->server->name));

@@ -341,7 +341,8 @@ static void print_summary(const struct addition *a)
     bool has_users = false;
     (void)printf("Added the service \"%s\" to %s.\n", name, a->options.file);
     if (a->options.is_replicated) {
-        (void)printf("It leads to the primary among %s-a, %s-b and %s-c, which need three nodes.\n",
+        (void)printf("It leads to the primary among %s-a, %s-b and %s-c, which need three nodes.\n"
+                     "If any of the three is lost, writes pause for about half a minute.\n",
                      name, name, name);
     }
     for (size_t i = 0; i < a->before.count; i++) {
