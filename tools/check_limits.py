@@ -39,7 +39,8 @@ HEADINGS = {
     "cluster": "Cluster", "raft": "Replication", "app": "Command line and server", "format": "File formats",
     "platform": "HTTP, TLS and flags", "base": "General",
 }
-SHARED_HEADINGS = {**dict.fromkeys(("telemetry", "metrics", "traces", "alerts"), "logs"), "network": "fleet", "backup": "fleet"}
+SHARED_HEADINGS = {**dict.fromkeys(("telemetry", "metrics", "traces", "alerts"), "logs"),
+                   **dict.fromkeys(("network", "backup", "importer"), "fleet")}
 UNITS = {  # each with the larger units in which a value is shown if they divide it
     "count": ((1, ""),),
     "bytes": ((1 << 30, " GiB"), (1 << 20, " MiB"), (1 << 10, " KiB"), (1, " bytes")),

@@ -22,7 +22,7 @@ from collections.abc import Iterator
 from typing import Any, NamedTuple
 
 ROOT = pathlib.Path(__file__).resolve().parents[2]
-sys.path[:0] = [str(ROOT / "tests/lib"), str(ROOT / "tests/wire/fleet")]
+sys.path[:0] = [str(ROOT / "tests/lib"), str(ROOT / "tests/wire/importer")]
 import hub_images  # noqa: E402
 import rig  # noqa: E402
 from compose_test import find_compose  # noqa: E402

@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Deploys the shop with PostgreSQL on three machines, destroys them, and serves the same orders from three new ones after one restore command.
 
-Usage: shop_restore.py PROGRAM. Needs root, and everything that the shop's case in tests/wire/fleet/compose_test.py needs.
+Usage: shop_restore.py PROGRAM. Needs root, and everything that the shop's case in tests/wire/importer/compose_test.py needs.
 """
 
 import pathlib
@@ -9,7 +9,7 @@ import shutil
 import sys
 
 ROOT = pathlib.Path(__file__).resolve().parents[2]
-sys.path[:0] = [str(ROOT / "tests/lib"), str(ROOT / "tests/wire/fleet")]
+sys.path[:0] = [str(ROOT / "tests/lib"), str(ROOT / "tests/wire/importer")]
 from compose_test import find_compose, flotilla, serve_base_images, shop  # noqa: E402
 from machines import Machines, run_cases  # noqa: E402
 from offsite_rig import Site, expect, form_cluster, missing_requirement  # noqa: E402

@@ -20,7 +20,6 @@ rows = [
   {'layer': 'io', 'names': ['container'],
     'link_args': '-Wl,--wrap=container_bundle_make,--wrap=cgroup_lift_memory_and_pid_limits,--wrap=cgroup_join'},
   {'layer': 'io', 'names': ['shim'], 'backends': loop_backends, 'timeout': 120},
-  {'layer': 'cli', 'names': ['compose_replace', 'compose_sharing', 'compose', 'project_rules']},
   {'layer': 'control', 'names': ['load_report'], 'with': node_rigs, 'backend': 'epoll', 'timeout': 600},
   {'layer': 'control', 'names': ['artifact_sync'],
     'with': logs_node_rig, 'backend': 'epoll', 'timeout': 600, 'link_args': '-Wl,--wrap=statvfs64'},

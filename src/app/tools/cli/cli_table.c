@@ -11,6 +11,7 @@
 #include "discovery_cli/discovery_cli.h"
 #include "fleet_cli/fleet_cli.h"
 #include "gateway_cli/gateway_cli.h"
+#include "importer_cli/importer_cli.h"
 #include "kv_cli/kv_cli.h"
 #include "logs_cli/logs_cli.h"
 #include "offsite_cli/offsite_cli.h"
@@ -46,9 +47,9 @@ static const struct cli_table SERVERS_CLI = {.topics = {&CLI_AREA_SERVERS}};
 
 /* Where several tables have commands under the same topic, the help lists them in this order. */
 static const struct cli_table *const TABLES[] = {
-    &CONSUL_CLI, &DISCOVERY_CLI, &QUEUE_CLI, &APP_CLI, &CLUSTER_UP_CLI, &CLUSTER_CLI, &FLEET_CLI, &VOLUME_CLI,
-    &GATEWAY_CLI, &LOGS_CLI, &ALERTS_CLI, &TRACES_CLI, &KV_CLI, &ZOOKEEPER_CLI, &BACKUPS_CLI, &OFFSITE_CLI, &UI_CLI,
-    &SERVERS_CLI,
+    &CONSUL_CLI, &DISCOVERY_CLI, &QUEUE_CLI, &APP_CLI, &CLUSTER_UP_CLI, &CLUSTER_CLI, &IMPORTER_CLI, &FLEET_CLI,
+    &VOLUME_CLI, &GATEWAY_CLI, &LOGS_CLI, &ALERTS_CLI, &TRACES_CLI, &KV_CLI, &ZOOKEEPER_CLI, &BACKUPS_CLI, &OFFSITE_CLI,
+    &UI_CLI, &SERVERS_CLI,
 };
 
 /* The order of the topics in the help. */

@@ -1,7 +1,6 @@
 /* Prepares the volumes of a service file for `flotilla deploy`. The cluster gets one service at a
  * time, so each service carries the needs of its group in `volume_group`. Also decides whether
  * instances may overlap, where the file leaves that to the image. */
-#include "compose/compose.h"
 #include "fleet/fleet_anonymous.h"
 #include "fleet_cli/cli_deploy.h"
 #include "fleet_cli/cli_volume.h"
@@ -10,6 +9,7 @@
 #include "level/level.h"
 #include "manifest/manifest_project.h"
 #include "manifest/manifest_volume.h"
+#include "name_words/name_words.h"
 #include "volume_seed/volume_seed.h"
 
 /* Fails if the cluster has volumes of the group on different nodes. */
@@ -250,7 +250,7 @@ static bool may_write_to_database(const struct manifest *m)
         const struct bytes entry = m->volumes.at[i].name;
         const struct bytes name =
             manifest_strip_project(m->project, bytes_of(entry.data, bytes_find(entry, ':')));
-        found = !volume.is_read_only && !compose_names_plain_files(name, volume.path);
+        found = !volume.is_read_only && !name_words_suggest_plain_files(name, volume.path);
     }
     return found;
 }

@@ -3,7 +3,6 @@
  * port instead, each through a tunnel of its own. */
 #include "file/file.h"
 #include "fleet_cli/fleet_cli.h"
-#include "project_init/project_template.h"
 #include "shim/exec.h"
 #include "tunnel_client/tunnel_client.h"
 
@@ -307,7 +306,7 @@ int cli_fleet_exec(const struct cli_call *call)
 
 /* ---- flotilla connect ------------------------------------------------------------------------ */
 
-/* Appends the output of templates/connection.sh in an instance, which is empty without a shell.
+/* Appends the output of connection.sh in an instance, which is empty without a shell.
  * This also shows at once whether the user may connect. */
 static int read_credentials(const struct cli_work *work, struct buf *to)
 {
@@ -322,7 +321,7 @@ static int read_credentials(const struct cli_work *work, struct buf *to)
     write_window_size(&w);
     write_blob(&w, BYTES_LITERAL(""));
     write_raw(&w, BYTES_LITERAL("/bin/sh\0-c\0"));
-    write_raw(&w, project_template_content("connection.sh"));
+    write_raw(&w, CLI_CONNECTION_SCRIPT);
     write_u8(&w, 0);
     if (code == CLIENT_OK) {
         code =

@@ -3,8 +3,6 @@
 
 #include "cli_common/cli_project.h"
 #include "cluster_cli/cluster_cli.h"
-#include "compose/compose_command.h"
-#include "project_init/project_init.h"
 
 /* clang-format off */
 #define AT(field) offsetof(struct fleet_cli_options, field)
@@ -31,19 +29,6 @@ static const struct flag FLAGS_SECRETS[] = {FLAG_PROJECT, CLI_FLAGS_FLEET};
     {"pull", FLAG_TEXT, "POLICY", "Override the key pull: always, missing or never", AT(pull)},   \
     {"builder", FLAG_TEXT, "NAME", "Build with buildah, podman or docker (default: the first installed)", \
      AT(builder)}
-static const struct flag FLAGS_INIT[] = {
-    {"host", FLAG_TEXT, "NAME", "Serve the project at this host name (default: every host)",
-     offsetof(struct project_init_options, host)},
-    {"entry", FLAG_TEXT, "SERVICE", "Give the route to this service (default: the detected entry point)",
-     offsetof(struct project_init_options, entry)},
-    {"no-dockerfile", FLAG_SWITCH, NULL, "Run the project as a process, even if it has a Dockerfile",
-     offsetof(struct project_init_options, no_dockerfile)}};
-static const struct flag FLAGS_ADD[] = {
-    {"ha", FLAG_SWITCH, NULL, "Run PostgreSQL on three nodes, with automatic failover", offsetof(struct project_add_options, is_replicated)},
-    {"version", FLAG_TEXT, "N", "Use this version of the image, such as 16", offsetof(struct project_add_options, version)},
-    {"for", FLAG_LIST, "SERVICE,...", "Connect these services (default: those that run the project's code)",
-     offsetof(struct project_add_options, services)},
-    {"file", FLAG_TEXT, "FILE", "Change this service file (default: flotilla.yaml)", offsetof(struct project_add_options, file)}};
 static const struct flag FLAGS_DEPLOY[] = {
     {"check", FLAG_SWITCH, NULL, "Validate the file and print it with all defaults; a reachable node also checks your permissions",
      AT(check)},
@@ -80,23 +65,6 @@ static const struct flag FLAGS_JOB_LIST[] = {FLAG_PROJECT, CLI_FLAGS_COMMON};
     "--timeout; the operation then remains in effect.\n"
 
 static const struct cli_command COMMANDS[] = {
-    {"init", "[DIR]", "Create a service file for the project in a directory",
-     "Writes flotilla.yaml in DIR (default: the current directory), and production settings in\n"
-     "DIR/.flotilla. Changes no existing file except .dockerignore, and needs no cluster.\n"
-     "Finds the services of a Java, Node.js, Python or Go repository, and prints what it found and\n"
-     "why. Other languages need a Dockerfile. Only the entry point gets a route.\n",
-     "  flotilla init --host shop.example.com\n"
-     "  flotilla init shop\n",
-     FLAGS_OF(FLAGS_INIT), .run = project_init_run},
-    {"add", "postgres|mysql|mariadb|redis [NAME]", "Add a database to the service file",
-     "Adds a service with a volume, a generated password, a readiness probe and backup commands.\n"
-     "NAME defaults to db, or to redis. The services that need the database start after it, and get\n"
-     "DATABASE_URL or REDIS_URL, and the variables of Spring Boot. The command needs no cluster;\n"
-     "flotilla deploy starts the database.\n",
-     "  flotilla add postgres\n"
-     "  flotilla add postgres --ha\n"
-     "  flotilla add redis cache --version 7.4 --for web,worker\n",
-     FLAGS_OF(FLAGS_ADD), .run = project_add_run},
     {"deploy", "[FILE]", "Deploy the services of a service file",
      "FILE is a YAML or JSON file (default flotilla.yaml), a directory that contains flotilla.yaml,\n"
      "or - for standard input. A minimal service file is\n"
@@ -251,7 +219,7 @@ static const struct error_help REASONS[] = {
 /* clang-format on */
 
 const struct cli_table FLEET_CLI = {
-    .topics = {&TOPIC_DEPLOY, &CLI_TOPIC_SERVICE_FILE, &COMPOSE_TOPIC_MIGRATION},
+    .topics = {&TOPIC_DEPLOY, &CLI_TOPIC_SERVICE_FILE},
     CLI_OPTIONS(fleet_cli_options, .common = {0}),
     CLI_NAMES(NAMES),
     CLI_REASONS(REASONS)};

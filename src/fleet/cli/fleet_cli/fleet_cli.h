@@ -14,6 +14,8 @@ extern const struct cli_table FLEET_CLI;
 
 /* The help topic on the keys of a service file. */
 extern const struct cli_topic CLI_TOPIC_SERVICE_FILE;
+/* The text of connection.sh, which tools/embed.py embeds. */
+extern const struct bytes CLI_CONNECTION_SCRIPT;
 
 /* The flag values of this subsystem's commands. */
 struct fleet_cli_options {

@@ -43,8 +43,4 @@ ERR_CHECKED enum err compose_translate(struct bytes config, const char *dir, con
                                        struct compose_result *result, struct err_note *note);
 void compose_result_done(struct compose_result *result);
 
-/* True if a volume's name, without its project, or its path in the container suggests files that
- * two instances can share, such as uploads. */
-bool compose_names_plain_files(struct bytes name, struct bytes path);
-
 #endif

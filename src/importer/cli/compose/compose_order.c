@@ -7,6 +7,7 @@
 #include "compose/compose_priv.h"
 
 #include "manifest/manifest_project.h"
+#include "name_words/name_words.h"
 #include "text/text.h"
 
 #include <fnmatch.h>
@@ -15,7 +16,7 @@
 #define AUTO        "auto"
 #define STOP_FIRST  "stop-first"
 
-/* Each list has a space before and after every word. */
+/* The lists have the format of name_words.h. */
 static const char DATABASES[] =
     " activemq arangodb cassandra clickhouse cockroach consul couchbase couchdb database db "
     "dragonfly elasticsearch etcd forgejo gitea gitlab gogs influxdb kafka keydb mariadb "
@@ -26,13 +27,6 @@ static const char DATABASE_CLIENTS[] = " admin api app backup client commander c
                                        "example exporter express manager proxy rest runner ui web ";
 static const char DATABASE_PORTS[] =
     " 1433 1521 2181 2379 3306 4222 5432 5672 6379 7687 9042 9092 11211 26257 27017 ";
-static const char PLAIN_FILES[] =
-    " asset assets attachments avatars certs htdocs html images media mediafiles photos public "
-    "static staticfiles upload uploads www ";
-/* These also name the data of Redis, Loki and Kafka, so the name of a volume is not enough. */
-static const char SCRATCH_FILES[] = " cache log logs tmp ";
-static const char NAME_SUFFIXES[] =
-    " content data dev dir files prod root shared storage store v vol volume ";
 static const char WORKER_NAMES[] = " beat bot celery celerybeat celeryworker clock consumer cron "
                                    "horizon jobs queue scheduler sidekiq worker workers ";
 static const char WORKER_COMMANDS[] = " beat celery consume cron crond dramatiq horizon huey "
@@ -49,80 +43,22 @@ static const char WEB_SERVERS[] =
 
 /* ---- words ----------------------------------------------------------------------------------- */
 
-static bool is_letter(uint8_t c)
-{
-    return (c | 0x20) >= 'a' && (c | 0x20) <= 'z';
-}
-
-/* Removes and returns the next run of letters, which is empty at the end. */
-static struct bytes take_word(struct bytes *text)
-{
-    while (text->len > 0 && !is_letter(text->data[0])) {
-        *text = bytes_from(*text, 1);
-    }
-    size_t len = 0;
-    while (len < text->len && is_letter(text->data[len])) {
-        len++;
-    }
-    const struct bytes word = bytes_of(text->data, len);
-    *text = bytes_from(*text, len);
-    return word;
-}
-
-static bool is_listed(const char *list, struct bytes word)
-{
-    for (const char *at = list + 1; *at != '\0'; at += strcspn(at, " ") + 1) {
-        if (bytes_eq_nocase(bytes_of(at, strcspn(at, " ")), word)) {
-            return true;
-        }
-    }
-    return false;
-}
-
-static bool has_word(const char *list, struct bytes text)
-{
-    while (text.len > 0) {
-        if (is_listed(list, take_word(&text))) {
-            return true;
-        }
-    }
-    return false;
-}
-
-/* Returns the word that says what a name stands for: "media" in "shop-media-data". */
-static struct bytes main_word(struct bytes name)
-{
-    struct bytes last = {NULL, 0};
-    for (struct bytes word = take_word(&name); word.len > 0; word = take_word(&name)) {
-        last = is_listed(NAME_SUFFIXES, word) ? last : word;
-    }
-    return last;
-}
-
-static struct bytes last_path_component(struct bytes path)
-{
-    while (bytes_find(path, '/') < path.len) {
-        path = bytes_from(path, bytes_find(path, '/') + 1);
-    }
-    return path;
-}
-
 /* True if a text of the service's command or entrypoint has a word of the list. */
 static bool command_has_word(const char *list, const json_t *service)
 {
     bool found = false;
     JSON_IN_FOREACH (item, json_object_get(service, "command")) {
-        found = found || has_word(list, json_in_text(item));
+        found = found || name_words_has_any(list, json_in_text(item));
     }
     JSON_IN_FOREACH (item, json_object_get(service, "entrypoint")) {
-        found = found || has_word(list, json_in_text(item));
+        found = found || name_words_has_any(list, json_in_text(item));
     }
     return found;
 }
 
 static struct bytes image_name(const json_t *service)
 {
-    return last_path_component(json_in_text(json_object_get(service, "image")));
+    return name_words_basename(json_in_text(json_object_get(service, "image")));
 }
 
 static json_t *all_services(const struct compose_service *service)
@@ -136,24 +72,26 @@ bool compose_has_database_name(const struct compose_service *service)
 {
     struct bytes name = bytes_of_str(service->original);
     struct bytes image = image_name(compose_definition(service));
-    if (has_word(DATABASE_CLIENTS, name) && !has_word(DATABASES, image)) {
+    if (name_words_has_any(DATABASE_CLIENTS, name) && !name_words_has_any(DATABASES, image)) {
         return false;
     }
-    const bool is_client = has_word(DATABASE_CLIENTS, image);
+    const bool is_client = name_words_has_any(DATABASE_CLIENTS, image);
     /* Confluent's images are named like cp-kafka. */
     image = bytes_from(image, bytes_has_prefix(image, BYTES_LITERAL("cp-")) ? strlen("cp-") : 0);
     struct bytes last = {NULL, 0};
-    for (struct bytes word = take_word(&name); word.len > 0; word = take_word(&name)) {
+    for (struct bytes word = name_words_take(&name); word.len > 0; word = name_words_take(&name)) {
         last = word;
     }
-    return is_listed(DATABASES, last) || (is_listed(DATABASES, take_word(&image)) && !is_client);
+    return name_words_is_listed(DATABASES, last) ||
+           (name_words_is_listed(DATABASES, name_words_take(&image)) && !is_client);
 }
 
 static bool has_database_port(const struct compose_service *service)
 {
-    bool found = is_listed(DATABASE_PORTS, json_in_text(json_object_get(service->out, "port")));
+    bool found =
+        name_words_is_listed(DATABASE_PORTS, json_in_text(json_object_get(service->out, "port")));
     JSON_IN_FOREACH (port, json_object_get(service->out, "expose")) {
-        found = found || is_listed(DATABASE_PORTS, json_in_text(port));
+        found = found || name_words_is_listed(DATABASE_PORTS, json_in_text(port));
     }
     return found;
 }
@@ -188,7 +126,8 @@ enum written_data {
 
 static bool is_web_server(const char *name, const json_t *service)
 {
-    return has_word(WEB_SERVERS, bytes_of_str(name)) || has_word(WEB_SERVERS, image_name(service));
+    return name_words_has_any(WEB_SERVERS, bytes_of_str(name)) ||
+           name_words_has_any(WEB_SERVERS, image_name(service));
 }
 
 /* True if another service sends the files of the mount at `target` to its clients. */
@@ -218,14 +157,6 @@ static bool is_served_by_other(const struct compose_service *service, struct byt
     return false;
 }
 
-bool compose_names_plain_files(struct bytes name, struct bytes path)
-{
-    const struct bytes directory = last_path_component(path);
-    return is_listed(PLAIN_FILES, main_word(name)) || has_word(PLAIN_FILES, directory) ||
-           has_word(SCRATCH_FILES, directory) ||
-           (has_word(SCRATCH_FILES, name) && has_word(SCRATCH_FILES, path));
-}
-
 /* `entry` is "PATH" or "NAME:PATH", with any options. */
 static enum written_data classify_volume(const struct compose_service *service, const char *entry)
 {
@@ -237,10 +168,11 @@ static enum written_data classify_volume(const struct compose_service *service, 
     if (strstr(path, ":ro") != NULL) {
         return WRITES_NOTHING;
     }
-    if (has_word(DATABASES, name) || has_word(DATABASES, target) || names_database_file(service)) {
+    if (name_words_has_any(DATABASES, name) || name_words_has_any(DATABASES, target) ||
+        names_database_file(service)) {
         return WRITES_DATABASE;
     }
-    if (compose_names_plain_files(name, target)) {
+    if (name_words_suggest_plain_files(name, target)) {
         return WRITES_PLAIN_FILES;
     }
     return is_served_by_other(service, target) ? WRITES_SERVED_FILES : WRITES_UNKNOWN_DATA;
@@ -311,8 +243,8 @@ bool compose_is_likely_one_shot(const struct compose_service *service)
     const json_t *own = compose_definition(service);
     return json_object_get(service->out, "port") == NULL &&
            json_object_get(own, "healthcheck") == NULL &&
-           (has_word(ONE_SHOTS, bytes_of_str(service->original)) ||
-            has_word(ONE_SHOTS, image_name(own)) ||
+           (name_words_has_any(ONE_SHOTS, bytes_of_str(service->original)) ||
+            name_words_has_any(ONE_SHOTS, image_name(own)) ||
             (command_has_word(ONE_SHOTS, own) && !command_has_word(SERVER_COMMANDS, own) &&
              !command_has_word(WORKER_COMMANDS, own) && !is_called(service, true)));
 }
@@ -324,7 +256,8 @@ static const char *order_by_role(const struct compose_service *service)
     const struct bytes name = bytes_of_str(service->original);
     const bool has_command = json_array_size(json_object_get(own, "command")) > 0 ||
                              json_array_size(json_object_get(own, "entrypoint")) > 0;
-    const bool is_worker = has_word(WORKER_NAMES, name) || command_has_word(WORKER_COMMANDS, own);
+    const bool is_worker =
+        name_words_has_any(WORKER_NAMES, name) || command_has_word(WORKER_COMMANDS, own);
     /* A worker often has the variable PORT only because it shares the env_file of a server. */
     const bool is_port_doubtful =
         compose_get_key(own, "environment.PORT") != NULL && json_object_get(own, "ports") == NULL &&
@@ -338,8 +271,8 @@ static const char *order_by_role(const struct compose_service *service)
         return STOP_FIRST;
     }
     if (command_has_word(SERVER_COMMANDS, own) || command_has_word(WEB_SERVERS, own) ||
-        is_listed(SERVER_NAMES, main_word(name)) || is_web_server(service->original, own) ||
-        is_called(service, has_command)) {
+        name_words_is_listed(SERVER_NAMES, name_words_main(name)) ||
+        is_web_server(service->original, own) || is_called(service, has_command)) {
         return START_FIRST;
     }
     return has_command ? STOP_FIRST : AUTO;

@@ -1,0 +1,9 @@
+# Wire tests of importer. tests/wire/meson.build describes the table.
+rows = {
+  'wire_compose': {'timeout': 900},
+  'wire_compose_replace': {},
+  'wire_init_go': {},
+  'wire_init_java': {},
+  'wire_init_node': {},
+  'wire_init_python': {},
+}
