@@ -36,7 +36,7 @@ feature version would accept the input. The last column is the name of the const
 HEADINGS = {
     "fleet": "Deployments", "gateway": "Gateway", "discovery": "Service discovery", "kv": "Key-value store",
     "queue": "Message queue", "logs": "Logs, metrics and traces", "consul": "Consul API", "zookeeper": "ZooKeeper",
-    "cluster": "Cluster", "raft": "Replication", "app": "Command line and server", "format": "File formats",
+    "nacos": "Nacos", "cluster": "Cluster", "raft": "Replication", "app": "Command line and server", "format": "File formats",
     "platform": "HTTP, TLS and flags", "base": "General",
 }
 SHARED_HEADINGS = {**dict.fromkeys(("telemetry", "metrics", "traces", "alerts"), "logs"),

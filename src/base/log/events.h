@@ -401,6 +401,15 @@
       "and retried every second.")                                                                 \
     X(LOG_EUREKA_PEER_BACK, "eureka_peer_back", INFO,                                              \
       "A server in --eureka-peers is accepting replication batches again.")                        \
+    X(LOG_NACOS_REQUEST_UNSUPPORTED, "nacos_request_unsupported", WARN,                            \
+      "A Nacos client sent a request that Flotilla does not support, and got an error. Logged "    \
+      "at most once in 10 seconds.")                                                               \
+    X(LOG_NACOS_CONNECTION_CLOSED, "nacos_connection_closed", WARN,                                \
+      "This node closed the connection of a Nacos client, for the given reason. A running "        \
+      "client reconnects. Logged at most once in 10 seconds.")                                     \
+    X(LOG_NACOS_REGISTRATION_FAILED, "nacos_registration_failed", WARN,                            \
+      "This node could not update or remove the instance of a Nacos client. The detail gives "     \
+      "the cause.")                                                                                \
     X(LOG_DNS_RECURSOR_FAILING, "dns_recursor_failing", WARN,                                      \
       "A server in --dns-recursors did not respond, and the next one was queried. Logged once "    \
       "per minute.")                                                                               \

@@ -549,6 +549,31 @@
     X(METRIC_EUREKA_WAITING, GAUGE, "flotilla_eureka_peer_waiting",                                \
       "",                                                                                          \
       "Changes queued for the servers in --eureka-peers.")                                         \
+    G("Nacos")                                                                                     \
+    X(METRIC_NACOS_REQUESTS, COUNTER, "flotilla_nacos_requests_total",                             \
+      "",                                                                                          \
+      "Requests of Nacos clients, over gRPC and HTTP.")                                            \
+    X(METRIC_NACOS_ERRORS, COUNTER, "flotilla_nacos_errors_total",                                 \
+      "",                                                                                          \
+      "Requests that got an error response, other than for a missing document.")                   \
+    X(METRIC_NACOS_PUSHES, COUNTER, "flotilla_nacos_pushes_total",                                 \
+      "",                                                                                          \
+      "Service and configuration changes pushed to gRPC clients.")                                 \
+    X(METRIC_NACOS_PUSH_RETRIES, COUNTER, "flotilla_nacos_push_retries_total",                     \
+      "",                                                                                          \
+      "Pushes repeated because a client did not acknowledge them. Check that client's load.")      \
+    X(METRIC_NACOS_CONNECTIONS, GAUGE, "flotilla_nacos_connections",                               \
+      "",                                                                                          \
+      "Open gRPC connections of Nacos clients.")                                                   \
+    X(METRIC_NACOS_INSTANCES, GAUGE, "flotilla_nacos_instances",                                   \
+      "",                                                                                          \
+      "Ephemeral instances that are bound to this node's gRPC connections.")                       \
+    X(METRIC_NACOS_SUBSCRIPTIONS, GAUGE, "flotilla_nacos_subscriptions",                           \
+      "",                                                                                          \
+      "Subscriptions to services on this node.")                                                   \
+    X(METRIC_NACOS_LISTENERS, GAUGE, "flotilla_nacos_config_listeners",                            \
+      "",                                                                                          \
+      "Listeners for configuration documents on this node.")                                       \
     G("streams")                                                                                   \
     X(METRIC_QUEUE_PUBLISHED, COUNTER, "flotilla_queue_published_total",                           \
       "edge",                                                                                      \

@@ -16,6 +16,7 @@
 #include "gateway_server/gateway_server.h"
 #include "kv_server/kv_server.h"
 #include "logs_server/logs_server.h"
+#include "nacos_server/nacos_server.h"
 #include "queue_server/queue_server.h"
 #include "zookeeper_server/zookeeper_server.h"
 
@@ -26,6 +27,7 @@ struct config {
     struct gateway_settings gateway;
     struct zookeeper_settings zookeeper;
     struct discovery_flag_values discovery;
+    struct nacos_settings nacos;
     struct queue_settings queue;
     struct logs_settings logs;
     struct fleet_settings fleet;
@@ -46,6 +48,7 @@ struct server_plan {
     struct gateway_resolved_config gateway;
     struct zookeeper_resolved_config zookeeper;
     struct discovery_resolved_config discovery;
+    struct nacos_cfg nacos;
     struct queue_resolved_config queue;
     struct logs_resolved_config logs;
     struct fleet_resolved_config fleet;
@@ -70,6 +73,7 @@ struct server_state {
     struct gateway_server gateway;
     struct zookeeper_server zookeeper;
     struct discovery_subsystem_state discovery;
+    struct nacos_subsystem_state nacos;
     struct queue_server queue;
     struct logs_server logs;
     struct fleet_server fleet;

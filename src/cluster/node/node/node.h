@@ -114,6 +114,7 @@ struct node_cfg {
      * not configured. */
     char zookeeper_advertised[NODE_HOST_PORT_MAX];
     char eureka_addr[NODE_ADDR_MAX]; /* address for Eureka clients; empty if there is none */
+    char nacos_addr[NODE_ADDR_MAX];  /* address for Nacos clients; empty if there is none */
     char nats_addr[NODE_ADDR_MAX];   /* address for NATS clients; empty if there is none */
     /* address announced to NATS clients; empty to announce none */
     char nats_advertised[NODE_HOST_PORT_MAX];

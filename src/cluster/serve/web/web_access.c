@@ -180,6 +180,9 @@ static const char *protocol_name(const struct web_ask *request, enum access_reso
     if (bytes_has_prefix(path, BYTES_LITERAL("/loki/"))) {
         return "Loki";
     }
+    if (request->http->is_grpc || bytes_has_prefix(path, BYTES_LITERAL("/nacos/"))) {
+        return "Nacos";
+    }
     return resource == ACCESS_SERVICE ? "Eureka" : "HTTP";
 }
 

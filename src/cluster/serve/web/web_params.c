@@ -116,6 +116,9 @@ struct bytes web_presented_token(const struct http_request *request, bool in_que
 struct bytes web_request_token_secret(const struct http_request *request)
 {
     const struct web *web = CONTAINER_OF_CONST(request->server, struct web, server);
+    if (request->secret.len > 0) {
+        return request->secret;
+    }
     struct bytes secret = web_presented_token(request, !web->config.passwords);
     return secret.len == 0 && web->config.passwords ? basic_auth_password(request) : secret;
 }

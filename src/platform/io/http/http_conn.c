@@ -692,6 +692,9 @@ static void conn_report_inflow(struct http_conn *conn)
                                                 ? exchange->head->content_length
                                                 : conn->server->limits.http1.body_max_bytes);
     }
+    if (conn->grpc != NULL) {
+        http_grpc_add_inflow(conn->grpc, &held, &size);
+    }
     inflow_update(&conn->inflow, held, size);
 }
 

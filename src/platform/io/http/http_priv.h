@@ -227,6 +227,8 @@ bool http_grpc_reads(const struct http_grpc_session *grpc);
  * frames. Both return false if the connection must be closed. */
 bool http_grpc_feed(struct http_grpc_session *grpc, struct bytes data);
 bool http_grpc_work(struct http_grpc_session *grpc);
+/* Adds the bytes of unfinished messages to `*held`, and their full size to `*size`. */
+void http_grpc_add_inflow(const struct http_grpc_session *grpc, size_t *held, size_t *size);
 /* These two end an exchange whose `call` is set. */
 void http_grpc_respond(struct http_exchange *exchange, const struct http_answer *answer);
 void http_grpc_cancel(struct http_exchange *exchange);

@@ -33,6 +33,7 @@
 #include "mem/mem.h"
 #include "metrics/metrics.h"
 
+struct http_grpc_service;
 struct http_server;
 
 enum {
@@ -78,8 +79,8 @@ struct http_observer {
     void (*on_response)(struct http_observer *observer, uint16_t status);
 };
 
-/* A complete request. The handler may set only `also`, `observer`, `user` and `on_gone`. The slices
- * are valid until the request is ended. */
+/* A complete request. The handler may set only the fields from `also` on. The slices are valid
+ * until the request is ended. */
 struct http_request {
     struct http_server *server;
     /* The parsed head; its spans are offsets into head_data. Handle HEAD requests like GET. */
@@ -103,6 +104,9 @@ struct http_request {
     struct http_field also;
     struct http_observer *observer; /* may be NULL */
     void *user;                     /* for the handler's use; initially NULL */
+    void *context;                  /* likewise, for a handler that lends `user` to other code */
+    /* a token's secret that the handler found in a place specific to its protocol */
+    struct bytes secret;
     /* A handler that responds later sets this callback during on_request. It is called once, from
      * the loop, when the client has reset the connection or finished sending, or when the server is
      * closed. A half-closed client still receives the response. The handler must still end the
@@ -142,6 +146,7 @@ struct http_server {
     bool (*allows_long_query)(const struct http_server *server, struct bytes path);
     struct bytes grpc_prefix;      /* empty if gRPC is not served */
     struct http1_limits unlimited; /* a copy of limits.http1 without the limit on body size */
+    const struct http_grpc_service *grpc_service; /* see http_grpc.h; may be NULL */
     void (*on_drained)(struct http_server *server);
     void (*on_closed)(struct http_server *server);
     struct http_listener listeners[HTTP_LISTENERS_MAX];

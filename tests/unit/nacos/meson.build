@@ -1,0 +1,4 @@
+# Unit tests of nacos. tests/unit/meson.build describes the table.
+rows = [
+  {'layer': 'proto', 'names': ['nacos_envelope']},
+]
