@@ -6,11 +6,6 @@
 
 #include <semaphore.h>
 
-enum {
-    /* Limit (count): The connections of Nacos clients to one node. */
-    NACOS_CONNECTIONS_MAX = 65536
-};
-
 static const struct {
     enum metric_id id;
     size_t offset;
@@ -59,7 +54,7 @@ static void open_frontend(void *self)
     struct nacos_server *server = self;
     struct nacos *nacos = &server->nacos;
     struct web_config config = WEB_CONFIG_DEFAULT;
-    config.http.connections_max = NACOS_CONNECTIONS_MAX;
+    config.http.connections_max = 65536; /* each client process keeps two or more open */
     config.http.http1.body_max_bytes = NACOS_REQUEST_MAX;
     config.http.arena_max_bytes = 4 * NACOS_REQUEST_MAX; /* for decoded copies of parameters */
     web_open(&nacos->web, server->edge, &config);

@@ -1,0 +1,4 @@
+# Wire tests of nacos. tests/wire/meson.build describes the table.
+rows = {
+  'wire_nacos_transport': {'tags': ['smoke']},
+}
