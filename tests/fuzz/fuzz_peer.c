@@ -252,7 +252,7 @@ static void receive(struct rig *rig, raft_node_id from, struct bytes frame)
                                   bytes_of(copy, frame.len));
     mem_free(copy);
     if (err != ERR_OK) {
-        CHECK(err == ERR_BAD_INPUT);
+        CHECK(err == ERR_BAD_INPUT || err == ERR_CLOSED);
         engine_peer_down(rig->engine, rig->now, from); /* as node/peers does */
     }
 }

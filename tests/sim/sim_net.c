@@ -168,7 +168,15 @@ static void deliver(struct sim *sim, struct sim_event *event)
     sim_mark(sim, "frame", event->peer, event->node, event->size);
     enum err err = engine_receive(node->engine, sim_node_clock(node), sim_clock_cluster_ms(node),
                                   event->peer, bytes_of(event->bytes, event->size));
-    if (err != ERR_OK) {
+    struct raft_view view;
+    if (engine_cluster_id(node->engine) == 0 && engine_view(node->engine, 1, &view) == ERR_OK &&
+        view.last > 0) {
+        sim_violation(sim, "node %u has log entries, but no cluster ID", node->id);
+    }
+    if (err == ERR_CLOSED) {
+        sim_note(sim, "node %u reconnects to node %u for its cluster ID", node->id, event->peer);
+        sim_net_break(sim, link, CLK_MS(1));
+    } else if (err != ERR_OK) {
         sim_note(sim, "node %u calls a frame of node %u %s", node->id, event->peer, err_name(err));
         if (!sim->params.wild && !sim->nodes[event->peer].harmed && !node->harmed) {
             sim_violation(sim, "node %u calls a frame of node %u malformed", node->id, event->peer);

@@ -101,6 +101,11 @@ static enum err receive_raft(struct engine *engine, raft_node_id from, struct re
     }
     if (msg.type == RAFT_MSG_APPEND) {
         engine_boot_adopt(engine, engine->peers[from].cluster_id);
+        if (engine->cfg.cluster_id == 0) {
+            /* The leader's hello is older than the cluster. A node that stored entries without the
+             * cluster's ID could take them along into another cluster. */
+            return ERR_CLOSED;
+        }
         err = receive_append(engine, group, &msg, in);
     } else {
         struct raft_fed fed = {0};

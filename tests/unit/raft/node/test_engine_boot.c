@@ -332,6 +332,23 @@ static void later_configuration_is_not_passed_on_as_the_founding_one(void **stat
     rig_free(rig);
 }
 
+/* A node that stored entries without a cluster ID would take them along into another cluster. */
+static void append_is_refused_until_a_hello_has_named_the_cluster(void **state)
+{
+    (void)state;
+    struct rig *rig = rig_new();
+    assert_int_equal(rig_up(rig, 1, true), ERR_OK);
+    assert_int_equal(rig_append_change(rig, 4), ERR_CLOSED);
+    rig_free(rig);
+
+    rig = rig_new();
+    assert_int_equal(rig_up(rig, 1, false), ERR_OK);
+    assert_int_equal(rig_append_change(rig, 4), ERR_OK);
+    assert_true(engine_cluster_id(rig->engine) == CLUSTER_ID);
+    rig_settle(rig);
+    rig_free(rig);
+}
+
 /* ---- node ids -------------------------------------------------------------------------------- */
 
 static void founding_configuration_with_an_id_out_of_range_is_refused(void **state)
@@ -420,6 +437,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(founding_configuration_is_passed_on_after_a_restart),
         cmocka_unit_test(later_configuration_is_not_passed_on_as_the_founding_one),
+        cmocka_unit_test(append_is_refused_until_a_hello_has_named_the_cluster),
         cmocka_unit_test(founding_configuration_with_an_id_out_of_range_is_refused),
         cmocka_unit_test(appended_configuration_with_an_id_out_of_range_is_refused),
         cmocka_unit_test(one_node_too_many_is_refused_until_another_goes),
