@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Pages gate: docs/reference/events.md, metrics.md and problems.md match the tables in the code. --write regenerates them."""
+"""Pages gate: the generated pages and tables of the manual match the tables in the code. --write regenerates them."""
 
 import re
 import sys
@@ -97,8 +97,65 @@ def problems_page(text):
     return page
 
 
-PAGES = {"docs/reference/events.md": ("src/base/log/events.h", events_page), "docs/reference/metrics.md": ("src/base/metrics/table.h", metrics_page),
-         "docs/reference/problems.md": ("src/cluster/core/problem/codes.h", problems_page)}
+def replace_tables(page, header, tables):
+    """Puts each of `tables`, a map of headings to rows, in place of the table with `header` in the section of that heading."""
+    def section(match):
+        rows = "".join(tables.pop(match[1], []))
+        return re.sub(rf"(?m)^({re.escape(header)}\n.*\n)(\|.*\n)*", lambda table: table[1] + rows, match[0])
+
+    page = re.sub(r"(?m)^##+ (.*)\n(?:(?!##).*\n)*", section, page)
+    if tables:
+        raise ValueError(f"the page has no section {', '.join(tables)}")
+    return page
+
+
+def accepted_keys(root):
+    """Maps each key that the parser of service files accepts to the feature level that it needs, or to 0 below level 4."""
+    schema = (root / "src/fleet/core/manifest/manifest_schema.c").read_text()
+    shapes = dict(re.findall(r"struct shape_field (\w*?)_?FIELDS\[\] = \{(.*?)\n\};", schema, re.S))
+    shape_names = dict(re.findall(r"struct shape (\w+) = SHAPE_OF\((\w+)_FIELDS\)", schema))
+    keys = dict.fromkeys(re.findall(r'(?:remove_mapping_key|extract_string_list)\(\w+, "(\w+)"',
+                                    (root / "src/fleet/lib/service_file/doc_services.c").read_text()), 0)
+
+    def add(shape, prefix, least):
+        for row in shapes[shape].split("\n    {")[1:]:
+            name = re.match(r'(?:\.name = "|\w+\(\w*, )(\w+)', row)[1].replace("patience", "stabilization_window")
+            level = max(least, 0 if ".was_fault" in row else 5 if "FIFTH" in row else 4 if "FOURTH" in row else 0)
+            part = re.search(r"\.part = &(\w+)", row)
+            if part is None or part[1] == "PROBE":
+                keys[prefix + name] = level
+            if part is not None:
+                add(shape_names[part[1]], prefix + ("*" if part[1] == "PROBE" else name) + ".", level)
+
+    add("", "", 0)
+    return keys
+
+
+def service_file_page(text, page, root):
+    levels, tables, described = accepted_keys(root), {}, []
+    for heading, rows in rows_of(text, rf'KEY\("(?P<key>[^"]+)", (?P<preset>{TEXT}), (?P<text>{TEXT})\)', r'\.heading = "(?P<subject>[^"]+)"'):
+        described += [row["key"] for row in rows]
+        tables[heading] = [f"| `{row['key']}`" + (f" ({levels[row['key']]})" if levels.get(row["key"]) else "") +
+                           f" | {joined(row['preset'])} | {joined(row['text'])} |\n".replace("|  |", "| |") for row in rows]
+    if wrong := [key for key in sorted({*levels, *described}) if described.count(key) != (key in levels)]:
+        raise ValueError(f"must describe exactly the keys that the parser accepts, each once: {', '.join(wrong)}")
+    return replace_tables(page, "| Key | Default | Description |", tables)
+
+
+def whole(make):
+    """Adapts a function that makes a whole page from a table of X(...)."""
+    def checked(text, _page, _root):
+        made = make(text)
+        if made.count("\n| `") != len(re.findall(r"^ +X\(", text, re.M)):
+            raise ValueError("has rows that cannot be parsed: write each as X(...) with its texts in quotes")
+        return made
+    return checked
+
+
+PAGES = {"docs/reference/events.md": ("src/base/log/events.h", whole(events_page)),
+         "docs/reference/metrics.md": ("src/base/metrics/table.h", whole(metrics_page)),
+         "docs/reference/problems.md": ("src/cluster/core/problem/codes.h", whole(problems_page)),
+         "docs/reference/service-file.md": ("src/fleet/cli/fleet_cli/cli_service_file_help.c", service_file_page)}
 
 
 def main():
@@ -109,14 +166,16 @@ def main():
         source, page = gate.root / table, gate.root / name
         if not source.exists():
             continue
-        text = source.read_text()
-        made = make(text)
+        old = page.read_text() if page.exists() else ""
+        try:
+            made = make(source.read_text(), old, gate.root)
+        except ValueError as error:
+            gate.refuse(source, 0, error)
+            continue
         gate.checked += len(re.findall(r"^\| `", made, re.M))
-        if made.count("\n| `") != len(re.findall(r"^ +X\(", text, re.M)):
-            gate.refuse(source, 0, "has rows that cannot be parsed: write each as X(...) with its texts in quotes")
-        elif write:
+        if write:
             page.write_text(made)
-        elif not page.exists() or page.read_text() != made:
+        elif old != made:
             gate.refuse(page, 0, f"does not match {table}: run make pages")
     return gate.verdict("rows")
 

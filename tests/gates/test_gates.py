@@ -43,6 +43,10 @@ EVENTS = header("log/events.h", '/* clang-format off */\n#define LOG_EVENTS(X) \
 
 LIMITS = header("mem/size.h", "\nenum {\n    MEM_PAGE = 1 << 10,\n    /* Limit (bytes): A block. */\n    MEM_MAX = 4 * MEM_PAGE\n};\n")
 
+# The real sources of the service file's reference, which the cases of the pages gate change.
+KEYS_HELP, SCHEMA = "src/fleet/cli/fleet_cli/cli_service_file_help.c", "src/fleet/core/manifest/manifest_schema.c"
+KEYS = {name: (REPOSITORY / name).read_text() for name in (KEYS_HELP, SCHEMA, "src/fleet/lib/service_file/doc_services.c", "docs/reference/service-file.md")}
+
 GOOD = {
     "src/base/mem/size.h": LIMITS,
     "docs/reference/limits.md": check_limits.INTRODUCTION + "\n## General\n\n| Limit | Value | Constant |\n|---|---|---|\n"
@@ -216,6 +220,8 @@ CASES = {
     "pages": [
         ("event_that_no_page_has_is_refused", {"src/base/log/events.h": EVENTS.replace('"a"', '"b"')}, "docs/reference/events.md: does not match"),
         ("missing_page_is_refused", {"docs/reference/events.md": None}, "docs/reference/events.md: does not match"),
+        ("undescribed_key_is_refused", {**KEYS, SCHEMA: KEYS[SCHEMA].replace("_limit, pids,", "_limit, tasks,")}, "each once: limit.pids, limit.tasks"),
+        ("changed_description_is_refused", {**KEYS, KEYS_HELP: KEYS[KEYS_HELP].replace("Tasks per run", "Tasks")}, "service-file.md: does not match"),
         ("row_that_is_not_read_is_refused", {"src/base/log/events.h": EVENTS.replace('"a"', "NAME")}, "has rows that cannot be parsed"),
         ("tree_without_tables_is_refused", None, "nothing to check"),
     ],

@@ -88,9 +88,24 @@ def help_is_short_and_leads_to_everything():
     for command in everyday:
         check(f"Usage: flotilla {command}" in WORLD.run(*command.split(), "--help").stdout, command)
     for command_line, expected in [("all", "access policy show"), ("ports", "8500  --http"), ("exit codes", "4  Partial result"), ("access token", "access token add"),
-                                   ("service-file", "to become ready (default 5m)"), ("no_endpoint", "flotilla service NAME"), ("kv get --json", "--stale"),
+                                   ("service-file", "Timeout of each attempt (default 1h)"), ("no_endpoint", "flotilla service NAME"), ("kv get --json", "--stale"),
                                    ("gateway", "Usage: flotilla gateway"), ("migration", "import consul"), ("moving", "import consul")]:
         check(expected in WORLD.run("help", *command_line.split()).stdout, f"help {command_line} does not say {expected}")
+
+
+def the_help_of_service_files_is_plain_text_and_has_the_real_defaults():
+    def flatten(value, key):
+        return [pair for name in value for pair in flatten(value[name], [*key, name])] if isinstance(value, dict) else [(".".join(key), value)]
+
+    text = WORLD.run("help", "service-file").stdout
+    check("`" not in text and "](" not in text and "NAME[/SUBPATH]" in text, text)
+    rows = {row.split(":")[0]: " ".join(row.split()) for row in re.split(r"\n  (?=\S)|\n\n", text)}
+    stated = {key: found[1] for key, row in rows.items() if (found := re.search(r"\(default (\d\w*%?|[\w-]+)\)$", row))}
+    (WORLD.home / "job.json").write_text('{"name": "a", "run": "true", "job": {}}')
+    real = {key: str(value).lower() for file in ("job.json", "shop.yaml")
+            for key, value in flatten(json.loads(WORLD.run("deploy", file, "--check", "--json").stdout), [])}
+    wrong = {key: (stated[key], real[key]) for key in stated if key in real and stated[key].lower() != real[key]}
+    check(len(stated.keys() & real.keys()) > 20 and not wrong, f"{wrong or real}")
 
 
 def reasons_and_variables_of_the_source_are_explained():
@@ -380,7 +395,8 @@ def a_missing_or_wrong_token_says_how_to_show_one():
     wait_until("completion shows the token of the line", lambda: WORLD.offers("flotilla service --token-file root.token or") == ["orders"])
 
 
-CASES = [help_is_short_and_leads_to_everything, reasons_and_variables_of_the_source_are_explained, man_pages_are_clean_and_print_what_the_help_says,
+CASES = [help_is_short_and_leads_to_everything, the_help_of_service_files_is_plain_text_and_has_the_real_defaults,
+         reasons_and_variables_of_the_source_are_explained, man_pages_are_clean_and_print_what_the_help_says,
          bash_completes, zsh_completes, fish_completes, completion_queries_the_node_on_the_command_line_and_works_without_one,
          global_flags_may_precede_the_command, version_prints_the_commit,
          a_wrong_command_line_names_the_right_one, a_missing_file_names_the_nearest, no_server_and_a_wrong_port_say_what_to_check,

@@ -298,8 +298,8 @@ OWN_KEYS: list[Mapping[str, object]] = [
                    "read_only": True, "permissions": "/a:mode=0400", "secrets": "A:/b", "no_new_privileges": "true", "tmpfs": "/c", "shm_size": "1GiB",
                    "cap_add": "SETUID", "cap_drop": "CHOWN", "ulimits": {"memlock": "1"}, "hosts": "a:192.0.2.1", "hostname": "a", "volumes": "/d", "mounts": "a:/a"}}]
 
-# The node rejects the first, and computes the second.
-UNUSABLE_KEYS = {"container.keep_permissions", "timezone_rules"}
+# The node computes the first, and rejects the others.
+UNUSABLE_KEYS = {"timezone_rules", "container.keep_permissions", "services", "environments", "after", "env_file", "generate_secrets", "provides"}
 
 
 def list_keys(file: Mapping[str, object], prefix: str = "") -> Iterator[str]:
@@ -315,7 +315,7 @@ def dry_run(token: str, keys: Mapping[str, object]) -> rig.Answer:
 
 
 def the_tables_know_every_key() -> None:
-    keys = set(re.findall(r'(?m)^    \{"([\w.]+)", ', (SOURCE / "fleet/cli/fleet_cli/cli_service_file_help.c").read_text()))
+    keys = set(re.findall(r'(?m)^    KEY\("([\w.]+)", ', (SOURCE / "fleet/cli/fleet_cli/cli_service_file_help.c").read_text()))
     unknown = keys - UNUSABLE_KEYS - {key for file in AIMED_KEYS + OWN_KEYS for key in list_keys(file)}
     check(len(keys) > 100 and not unknown, f"add to a table: {sorted(unknown)}")
 

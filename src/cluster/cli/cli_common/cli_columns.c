@@ -1,7 +1,11 @@
 /* Prints tables that are described by a list of columns, and the two-column tables of the help. */
 #include "check/check.h"
 #include "cli_common/cli_common.h"
+#include "cli_common/cli_markdown.h"
 #include "grid/grid.h"
+
+#include <stdarg.h>
+#include <stdio.h>
 
 void cli_text_cell(struct grid *grid, const json_t *object, const char *key)
 {
@@ -42,4 +46,29 @@ void cli_write_help_row(struct writer *w, const char *left, size_t column, const
         text += len + strspn(text + len, " ");
     }
     CLI_WRITE(w, "\n");
+}
+
+void cli_write_markdown_row(struct writer *w, const char *left, size_t column, const char *format,
+                            ...)
+{
+    char text[2048];
+    va_list args;
+    va_start(args, format);
+    const int len = vsnprintf(text, sizeof(text), format, args);
+    va_end(args);
+    CHECK(len >= 0 && (size_t)len < sizeof(text));
+    char *to = text;
+    bool is_code = false;
+    for (const char *at = text; *at != '\0'; at++) {
+        if (*at == '`') {
+            is_code = !is_code;
+        } else if (!is_code && at[0] == ']' && at[1] == '(') {
+            at = strchr(at, ')');
+            CHECK(at != NULL);
+        } else if (is_code || *at != '[') {
+            *to++ = *at;
+        }
+    }
+    *to = '\0';
+    cli_write_help_row(w, left, column, text);
 }
