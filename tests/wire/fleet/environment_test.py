@@ -202,6 +202,10 @@ def from_env_rolls_out_what_staging_runs() -> None:
     here.write({**file, "test": "sleep 600"})
     here.run("deploy --env staging --detach")
     here.run("deploy --from-env staging", "is rolling out release 2", code=1)
+    here.write({**file, "adaptive_rollout": True, "health": {"ready": {"run": "true"}}, "rollout": {"steps": "none", "healthy": "0s"}})
+    here.run("deploy --env staging", "release 3 is serving and being monitored")
+    here.run("deploy --from-env staging", "release 3 is still being monitored in staging")
+    check(fleet.order("GET", "services/ship/releases/2")["artifact"] != production["artifact"], "production has the earlier files")
 
 
 def one_command_removes_an_environment() -> None:

@@ -1,5 +1,5 @@
 /* Implements `flotilla deploy --from-env`: gives each service the artifact and the image of its
- * stable release in another environment, in place of building, packing and pulling. */
+ * serving release in another environment, in place of building, packing and pulling. */
 #include "cli_common/cli_project.h"
 #include "fleet_cli/cli_deploy.h"
 #include "json_in/json_in.h"
@@ -31,20 +31,28 @@ static const json_t *find_counterpart(const struct source *source, const struct 
     return NULL;
 }
 
-static int fetch_stable_release(const struct source *source, struct deploy_service_definition *s)
+/* Takes the release that has all traffic. An adaptive `flotilla deploy` returns while its release
+ * is still monitored, and the next command of a CI job must be able to promote that release. */
+static int fetch_serving_release(const struct source *source, struct deploy_service_definition *s)
 {
     const json_t *service = find_counterpart(source, &s->manifest);
     const json_t *newest = json_object_get(service, "release");
-    const unsigned stable = cli_fleet_uint_field(service, "stable");
+    const bool is_monitored = cli_fleet_field_is(newest, "phase", "watching");
+    const unsigned serving = is_monitored ? cli_fleet_uint_field(newest, "number")
+                                          : cli_fleet_uint_field(service, "stable");
     char path[CLI_FLEET_PATH_MAX];
-    if (service != NULL && !cli_fleet_field_is_truthy(newest, "ended")) {
+    if (is_monitored) {
+        (void)client_fail(&s->work.client, CLIENT_OK,
+                          "warning: release %u is still being monitored in %s", serving,
+                          source->name);
+    } else if (service != NULL && !cli_fleet_field_is_truthy(newest, "ended")) {
         (void)client_fail(
             &s->work.client, CLIENT_FAILED,
             "nothing was deployed, because %s is rolling out release %u of this service",
             source->name, cli_fleet_uint_field(newest, "number"));
         return client_next(CLIENT_FAILED, "wait until that rollout has ended, and deploy again");
     }
-    if (stable == 0) {
+    if (serving == 0) {
         (void)client_fail(&s->work.client, CLIENT_FAILED,
                           "nothing was deployed, because %s has no stable release of this service "
                           "that you may read",
@@ -53,14 +61,14 @@ static int fetch_stable_release(const struct source *source, struct deploy_servi
                            "run flotilla deploy --env %s, or leave the service out with --only",
                            source->name);
     }
-    if (cli_fleet_uint_field(newest, "number") != stable) {
+    if (cli_fleet_uint_field(newest, "number") != serving) {
         (void)client_fail(
             &s->work.client, CLIENT_OK,
             "warning: release %u has not become stable in %s, so the earlier release %u is used",
-            cli_fleet_uint_field(newest, "number"), source->name, stable);
+            cli_fleet_uint_field(newest, "number"), source->name, serving);
     }
     (void)snprintf(path, sizeof(path), CLI_FLEET_SERVICES "/%s/releases/%u",
-                   client_text(service, "name"), stable);
+                   client_text(service, "name"), serving);
     return cli_fleet_get(&s->work.client, path, &s->source);
 }
 
@@ -163,7 +171,7 @@ static void warn_of_overridden_build(const struct source *source,
 static int reuse_release(const struct source *source, struct deploy_service_definition *s)
 {
     const struct manifest *m = &s->manifest;
-    CLIENT_TRY(fetch_stable_release(source, s));
+    CLIENT_TRY(fetch_serving_release(source, s));
     const json_t *file = json_object_get(s->source, "file");
     const char *artifact = client_text(s->source, "artifact");
     const bool has_image = json_array_size(json_object_get(file, "image_blobs")) > 0;
