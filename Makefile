@@ -25,7 +25,7 @@ PREFIX ?= /usr/local
 MESON_BUILD = build/build.ninja
 
 .PHONY: all run test coverage test-firewalls test-shop instruction-baseline bench bench-general bench-raft bench-zookeeper bench-queue bench-queue-memory bench-logs bench-search bench-metrics bench-mixed bench-traces bench-fleet bench-containers bench-https nats-stories witness-nats witness-natscli bench-grpc bench-calls witness-grpc witness-logcli witness-jaeger witness-moving bench-registry bench-consul consul-stories bench-dns witness-dns witness-agent witness-login witness-logql witness-rules witness-otel witness-promql witness-oidc witness-oauth2-proxy bench-auth witness-dubbo bench-failover bench-delay bench-restart bench-restore bench-backup-cost bench-blocks bench-waiting bench-removals bench-groups bench-scale bench-stack witness sim sim-sanitized sim-mutants explore \
-	fuzz guard-property witness-spellings explore-mutants chaos chaos-gateway chaos-zookeeper chaos-registry chaos-queue chaos-logs chaos-fleet chaos-containers chaos-problems chaos-healthy chaos-mutants bench-checks deb static package-build check-released check-package check-package-wire check-cluster-up check-tunnel check-tutorial check-restore check-spring check-frameworks check-environments check-compose check-postgres-ha check-backups check-arm64 install clean format pages pictures bench-console gates check-fresh help
+	fuzz guard-property witness-spellings explore-mutants chaos chaos-gateway chaos-zookeeper chaos-registry chaos-queue chaos-logs chaos-fleet chaos-containers chaos-problems chaos-healthy chaos-mutants bench-checks deb static package-build check-released check-package check-package-wire check-cluster-up check-tunnel check-tutorial check-restore check-spring check-frameworks check-environments check-guides check-compose check-postgres-ha check-backups check-arm64 install clean format pages pictures bench-console gates check-fresh help
 
 all: $(MESON_BUILD)
 	ninja -C build
@@ -51,7 +51,8 @@ Packaging and maintenance:
   check-package-wire    Run the wire tests against the package's optimized binary
   check-tunnel          Test the tunnel with the WireGuard of Debian's kernel, in qemu
   check-cluster-up      Run cluster up and cluster upgrade on machines with systemd and sshd
-  check-tutorial        Run the README's five commands and the tutorial on fresh machines; STORY=readme, upgrade or tutorial
+  check-guides          Run the commands of docs/tutorial in order on empty machines (needs root)
+  check-tutorial        Run the README's five commands on fresh machines; STORY=readme, upgrade or spring
   check-restore         Destroy the shop's three machines, and restore it on three new ones
   check-arm64           Run the arm64 package under qemu-user, in a cluster with two native nodes
   instruction-baseline  Accept the current instruction counts as the baseline of ./test instructions
@@ -587,6 +588,10 @@ check-tunnel:
 
 check-cluster-up:
 	tests/package/cluster_up.py "$$(tools/deb)" "$$(tools/deb '' $(RELEASE))" $(STORY)
+
+check-guides: $(MESON_BUILD)
+	ninja -C build flotilla
+	python3 tests/chaos/guides.py build/flotilla
 
 check-tutorial:
 	PREFIX=build/installed ./install

@@ -30,15 +30,19 @@ def blocks(page: str, section: str = "") -> list[Block]:
     return [Block(*found) for found in re.findall(r"^```(\w*) ?(\S*)\n(.*?)^```$", text, re.DOTALL | re.MULTILINE)]
 
 
-def steps(page: str, section: str = "", language: str = "console", prompt: str = "$") -> list[Step]:
+def steps_of(block: Block, prompt: str = "$") -> list[Step]:
     """Returns each command that follows a prompt, with the lines that it prints.
 
     A command continues on lines that begin with "> " or are indented by two spaces.
     """
     start = re.escape(f"{prompt} ")
     step = re.compile(rf"^{start}(.*(?:\n(?:  |> ).*)*)\n((?:(?!{start}).*\n)*)", re.MULTILINE)
-    return [Step(command.replace("\n> ", "\n"), output) for block in blocks(page, section) if block.language == language
-            for command, output in step.findall(block.text)]
+    return [Step(command.replace("\n> ", "\n"), output) for command, output in step.findall(block.text)]
+
+
+def steps(page: str, section: str = "", language: str = "console", prompt: str = "$") -> list[Step]:
+    """Returns the steps of all blocks in that language."""
+    return [step for block in blocks(page, section) if block.language == language for step in steps_of(block, prompt)]
 
 
 def matches(shown: str, printed: str) -> bool:

@@ -177,16 +177,12 @@ def the_console_the_pages_and_the_demo_are_there():
         print("#", sh(f"LANG=C systemd-analyze security --threshold={tenths} {unit}.service").splitlines()[-1])
 
 
-def the_getting_started_guide_works_with_the_package():
-    commands = [step.command for step in manual.steps("docs/getting-started.md", "Deploying a service")
-                + manual.steps("docs/getting-started.md", "Automatic rollback")]
-    # The guide has a cluster and a checkout; this machine has one node on loopback and the package's examples.
-    commands = [re.sub("^flotilla deploy", "sudo flotilla deploy", command).replace("http://a/", f"http://127.0.0.1:{GATEWAY}/")
-                for command in commands]
-    script = "\n".join(["export HOME=$(mktemp -d) && cd && ln -s /usr/share/flotilla/examples . || exit", *commands,
-                        "flotilla logs notes; kill $!; rm -r $HOME"])
-    says(sh(f"sudo -u ann bash -c {shlex.quote(script)}"), "release 1 is stable", "has stored note 1", "| buy tea", "number=1 bytes=7",
-         "release 2 was ROLLED BACK", "release 3 is stable")
+def the_example_of_the_readme_works_with_the_package():
+    # The README has a cluster and a checkout; this machine has one node and the package's examples.
+    commands = [re.sub("^flotilla deploy", "sudo flotilla deploy", step.command).replace(":8080/", f":{GATEWAY}/")
+                for step in manual.steps("README.md", "Trying it on one machine")]
+    script = "\n".join(["cd /usr/share/flotilla || exit", *commands])
+    says(sh(f"sudo -u ann bash -c {shlex.quote(script)}"), "release 1 is stable", "has stored note 1")
     sh("flotilla remove notes")
 
 
@@ -458,7 +454,7 @@ CASES = [
     an_upgrade_under_load_fails_no_request_and_loses_no_write,
     a_node_without_a_secret_gets_one_by_its_advice_or_by_an_upgrade,
     the_console_the_pages_and_the_demo_are_there,
-    the_getting_started_guide_works_with_the_package,
+    the_example_of_the_readme_works_with_the_package,
     services_outlive_a_restart_and_a_crash_of_the_server,
     a_reload_opens_and_closes_the_public_ports,
     the_sandbox_holds_services_and_lets_them_work,

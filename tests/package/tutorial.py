@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Runs README.md's five commands for a new Django project, and all of docs/getting-started.md for a new Spring Boot project.
+"""Runs README.md's five commands for a new Django project, and for a new Spring Boot project.
 
 A redirect, a replaced machine and an upgrade follow the five commands.
 
@@ -31,7 +31,6 @@ from rig import check, wait_until
 
 PREFIX = pathlib.Path(sys.argv[1]).resolve()
 RELEASED = pathlib.Path(sys.argv[2]).resolve()
-TUTORIAL = "docs/getting-started.md"
 HOST, ACME_HOST, WEBHOOK_HOST = "shop.example.com", "acme-v02.api.letsencrypt.org", "hooks.example.com"
 DEBIAN = {"a": "12", "b": "13", "c": "12"}
 NUMBERS = {"a": 1, "b": 2, "c": 3, "d": 4}  # d replaces one of the others
@@ -203,9 +202,9 @@ class Newcomer(Site):
 site: Newcomer
 
 
-def commands(page: str, section: str = "") -> list[list[str]]:
+def commands(page: str) -> list[list[str]]:
     """Returns the lines of each sh block."""
-    return [block.text.splitlines() for block in manual.blocks(page, section) if block.language == "sh"]
+    return [block.text.splitlines() for block in manual.blocks(page) if block.language == "sh"]
 
 
 def has(output: str, *texts: str) -> None:
@@ -215,13 +214,6 @@ def has(output: str, *texts: str) -> None:
 def set_up_cluster(install: str, up: str) -> None:
     check(shlex.split(install, comments=True) == ["./install"], f"PREFIX does not stand for {install}")
     has(site.run(up), "The cluster is ready")
-
-
-def follow(section: str) -> None:
-    for step in manual.steps(TUTORIAL, section):
-        if "# repeat" in step.command:
-            wait_until(step.command, lambda step=step: manual.matches(step.output, site.quietly(step.command, None)), 60, 0.5)
-        check(manual.matches(step.output, site.run(step.command, None if "ROLLED BACK" in step.output else 0)), f"the page shows:\n{step.output}")
 
 
 def check_https() -> None:
@@ -341,51 +333,14 @@ def the_cluster_tolerates_another_failure() -> None:
         site.wait_for(f"curl -sS --connect-to ::{name}: https://{HOST}/", "It works")
 
 
-def setting_up_the_cluster() -> None:
-    set_up_cluster(*commands(TUTORIAL, "Setting up")[0])
-
-
-def the_temporary_cluster_starts() -> None:
-    log = site.start("exec " + commands(TUTORIAL, "Setting up")[1][0])
-    site.wait_for(f"cat {log}", "Ctrl-C")
-    has(site.run("flotilla status"), "3 of 3 nodes reachable")
-    site.quietly(f"kill $(cat {log}.pid)")
-
-
-def deploying_a_service() -> None:
-    follow("Deploying a service")
-
-
-def automatic_rollback() -> None:
-    follow("Automatic rollback")
-    has(site.run("flotilla why notes"), "release 3")
-
-
-def testing_failover() -> None:
-    (scale, loop), (status, ps) = commands(TUTORIAL, "Testing failover")
-    site.run(scale)
-    instances = {node: name for name, node in re.findall(r"(notes-\d+) +(n\d) +\d+ +ready", site.run(ps))}
-    check(sorted(instances) == ["n1", "n2", "n3"], "a machine has no instance")
-    log = site.start(loop)
-    site.wait_for(f"cat {log}", f"{instances['n3']} has stored")
-    site.machines[3].sh("ip link set eth0 down")
-    site.wait_for(status, "2 of 3 nodes reachable")
-    replacement = site.wait_for(ps, rf"(?!(?:{'|'.join(instances.values())}) )(notes-\d+) +n[12] +\d+ +ready")[1]
-    site.wait_for(f"cat {log}", f"{replacement} has stored")
-    site.wait_for("sudo cat /root/alerts", "firing: .*?n3 is unreachable")
-    site.run(status, None)
-    site.machines[3].sh("ip link set eth0 up")
-    site.wait_for(status, "3 of 3 nodes reachable")
-    site.wait_for("sudo cat /root/alerts", "resolved: .*?n3 is unreachable")
-    site.run(f"kill $(cat {log}.pid); cut -d' ' -f1-3 {log} | sort | uniq -c")
-
-
-def deploying_your_own_project() -> None:
+def five_commands_serve_a_spring_project() -> None:
+    install, up, init, deploy, _ = commands("README.md")[0]
     site.install("maven", "default-jdk-headless")
     site.set_dns()
+    set_up_cluster(install, up)
     site.run("mkdir ~/shop && cd ~/shop && cp -r /packages/tutorial/spring/{pom.xml,src} .")
-    for command in commands(TUTORIAL, "Deploying your own")[0]:
-        site.run(command)
+    site.run(init)
+    site.run(deploy)
     check_https()
     has(site.quietly(f"curl -s -o /dev/null -w '%{{http_code}}' https://{HOST}/actuator/health"), "404")
 
@@ -397,13 +352,12 @@ STORIES = {
     "upgrade": [the_released_command_is_installed, five_commands_serve_a_django_project, a_service_publishes_a_port,
                 the_new_command_is_installed, a_redirect_on_released_nodes_must_repeat_the_certificates, a_dead_machine_is_replaced,
                 the_cluster_is_upgraded, isolation_and_certificates_are_intact, the_cluster_tolerates_another_failure],
-    "tutorial": [the_temporary_cluster_starts, setting_up_the_cluster, deploying_a_service, automatic_rollback, testing_failover,
-                 deploying_your_own_project, tokens_backups_and_alerts_are_on],
+    "spring": [five_commands_serve_a_spring_project, tokens_backups_and_alerts_are_on],
 }
 
 if __name__ == "__main__":
     chosen = sys.argv[3:] or list(STORIES)
-    fill_caches("tutorial" in chosen)
+    fill_caches("spring" in chosen)
     failed = 0
     for story in chosen:
         with Newcomer() as site:

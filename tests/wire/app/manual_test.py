@@ -23,7 +23,7 @@ from manual import matches  # noqa: E402
 from rig import check  # noqa: E402
 
 PROGRAM = pathlib.Path(sys.argv[1]).resolve()
-PAGES = ("README.md", "docs/getting-started.md", "docs/concepts/*.md", "docs/guides/*.md")
+PAGES = ("README.md", "docs/concepts/*.md", "docs/guides/*.md")
 DEFAULT_CLUSTER = "flotilla dev --nodes 3"
 REPEAT_S, PAGE_S = 60, 400
 
@@ -49,8 +49,7 @@ def step_fails(shell: Shell, step: manual.Step) -> str:
 
     def as_shown() -> bool:
         nonlocal status, printed
-        status, printed = shell.run(step.command.replace("sudo ", "").replace("/usr/share/flotilla/examples", "~/work/examples")
-                                    .replace("http://a/", "http://127.0.0.1:8080/"))
+        status, printed = shell.run(step.command.replace("sudo ", "").replace("/usr/share/flotilla/examples", "~/work/examples"))
         return matches(step.output, printed) and (status == 0 or step.output.replace("...", "").strip() != "")
 
     try:
