@@ -194,6 +194,8 @@ static enum err find_named_instance(void *context, struct table_txn *txn)
     }
     if (err == ERR_NOT_FOUND && bytes_eq_str(named->node, "eureka")) {
         err = catalog_eureka_find_instance(txn, named->service, named->id, &instance);
+    } else if (err == ERR_NOT_FOUND && bytes_eq_str(named->node, "nacos")) {
+        err = registry_instance_get(txn, named->service, CATALOG_NACOS_NODE, named->id, &instance);
     }
     named->number = err == ERR_OK ? instance.node : 0;
     return err;

@@ -48,7 +48,8 @@ static int print_services(const struct cli_work *work, const json_t *services)
 {
     static const char *const HEADINGS[] = {"SERVICE", "INSTANCES", "PASSING", "MODE", "PROTOCOL"};
     static const char *const MODES[] = {"AP", "CP", NULL};
-    static const char *const PROTOCOLS[] = {"consul", "eureka", "zookeeper", "fleet", NULL};
+    static const char *const PROTOCOLS[] = {"consul", "eureka", "zookeeper",
+                                            "nacos",  "fleet",  NULL};
     struct grid grid;
     grid_init(&grid, 5, HEADINGS);
     JSON_IN_FOREACH (service, services) {

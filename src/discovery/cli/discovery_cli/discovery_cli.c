@@ -43,8 +43,8 @@ static const struct cli_command SERVICES_COMMANDS[] = {
 };
 
 static const struct cli_topic TOPIC_SERVICES = {"services", "Service discovery",
-    "Flotilla has one service registry. An instance that registers through Consul, Eureka or\n"
-    "ZooKeeper, or that Flotilla deploys, is visible through all three protocols, to the gateway, and\n"
+    "Flotilla has one service registry. An instance that registers through Consul, Eureka, Nacos or\n"
+    "ZooKeeper, or that Flotilla deploys, is visible through all four protocols, to the gateway, and\n"
     "in DNS as NAME.service.consul. An instance is in rotation unless one of its health checks fails.\n"
     "To register an application that you run yourself:\n"
     "  curl -X PUT http://127.0.0.1:8500/v1/agent/service/register \\\n    -d '{\"Name\": \"files\", "

@@ -57,10 +57,15 @@ ERR_CHECKED enum err discovery_submit_write(struct node_edge *edge, const struct
 /* Cancels the callback of a pending write. The write itself may still take effect. */
 void discovery_write_cancel(struct discovery_pending_write *write);
 
-/* Submits a heartbeat for a Eureka instance that was read from the catalog. It does not wait for
- * the result and allocates nothing. Returns ERR_FULL if the heartbeat cannot be queued. */
+/* Submits a heartbeat for an instance with a lease that was read from the catalog. It does not wait
+ * for the result and allocates nothing. Returns ERR_FULL if the heartbeat cannot be queued. */
 ERR_CHECKED enum err discovery_renew_lease(struct node_edge *edge,
                                            const struct registry_instance *instance);
+
+/* Removes the Nacos instance with this id if it still has this `holder`. A registration that another
+ * node accepts meanwhile takes precedence. Otherwise like discovery_renew_lease. */
+ERR_CHECKED enum err discovery_release_lease(struct node_edge *edge, struct bytes id,
+                                             uint64_t holder);
 
 enum {
     DISCOVERY_CONSISTENCY_MAX = 96

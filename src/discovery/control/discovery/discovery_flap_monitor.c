@@ -329,7 +329,10 @@ static enum err count_serving_instance(void *context, const struct registry_inst
 static enum err count_serving_per_protocol(struct service_flap_scan *s)
 {
     size_t fewest = SIZE_MAX;
-    for (int by = REGISTRY_ORIGIN_CONSUL; by <= REGISTRY_ORIGIN_ZOOKEEPER; by++) {
+    for (int by = REGISTRY_ORIGIN_CONSUL; by <= REGISTRY_ORIGIN_LAST; by++) {
+        if (by == REGISTRY_ORIGIN_FLEET) {
+            continue;
+        }
         const struct catalog_ask query = {bytes_of(s->service->key, s->service->len),
                                           (enum registry_origin)by, count_serving_instance, s,
                                           CATALOG_FOR_CLIENTS};

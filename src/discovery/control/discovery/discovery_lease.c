@@ -16,7 +16,11 @@
  * lost or most of the registry is silent (rule 11 in ap_store.h), unless the instance is known to
  * be dead.
  *
- * Heartbeat message: node u32 | generation u64 | lease u64 | service blob | id */
+ * An ephemeral Nacos instance uses the lease of its record too, but gets neither of these
+ * extensions: its client moves to another node within seconds.
+ *
+ * Heartbeat message: node u32 | generation u64 | lease u64 | service blob | id
+ * Release message:   the same, with the holder as the generation and a lease of 0 */
 #include "check/check.h"
 #include "discovery/discovery_priv.h"
 #include "log/log.h"
@@ -84,7 +88,7 @@ static bool is_lease_active(const struct catalog_about *record_key,
 void discovery_lease_changed(struct discovery *d, const struct catalog_about *record_key,
                              const struct soft_record *is, const struct soft_record *was)
 {
-    if (record_key->node <= CATALOG_ZOOKEEPER_NODE ||
+    if (record_key->node <= CATALOG_NACOS_NODE ||
         is_lease_active(record_key, is) == is_lease_active(record_key, was)) {
         return;
     }
@@ -238,6 +242,9 @@ static enum err read_lease_hold_inputs(void *context, struct table_txn *txn)
 bool discovery_should_hold_lease(struct discovery *d, const struct catalog_about *record_key,
                                  const struct ap_postponement *reason)
 {
+    if (record_key->node == CATALOG_NACOS_NODE) {
+        return false;
+    }
     struct lease_hold_check check = {.expired.about = record_key,
                                      .store = gossip_ap_store(d->gossip)};
     /* The silence of a single service is more likely its own fault. The store's count may still
@@ -325,9 +332,22 @@ static enum err queue_expired_lease(struct discovery *d, struct bytes key)
     return w.err;
 }
 
+/* Returns an instance whose fields are all 0 if the record is missing or malformed. */
+static struct registry_instance instance_of_record(const struct soft_record *record)
+{
+    struct registry_instance_with_checks entry;
+    const bool is_valid =
+        record != NULL &&
+        registry_entry_decode(catalog_instance_record_parse(record->value).entry, &entry) == ERR_OK;
+    return is_valid ? entry.instance : (struct registry_instance){.node = 0};
+}
+
 uint64_t discovery_lease_due(struct discovery *d, const struct catalog_about *record_key,
                              const struct soft_record *record)
 {
+    if (record_key->node == CATALOG_NACOS_NODE) {
+        return is_lease_active(record_key, record) ? instance_of_record(record).grace_ms : 0;
+    }
     if (is_lease_active(record_key, record) && should_keep_expired_instance(d, record_key)) {
         return KEPT_MS;
     }
@@ -387,25 +407,49 @@ static void recheck_self_preservation(struct discovery *d)
 
 /* ---- heartbeats ------------------------------------------------------------------------------ */
 
-enum err discovery_renew_lease(struct node_edge *edge, const struct registry_instance *instance)
+static enum err send_lease_message(struct node_edge *edge, const struct catalog_about *record_key,
+                                   uint64_t lease_ms)
 {
     uint8_t buffer[HEARTBEAT_MAX];
     struct buf message = {.data = buffer, .cap = sizeof(buffer), .max = sizeof(buffer)};
     struct writer w = writer_of(&message);
     const struct lanes_node_thread_address controller_thread = {
         node_config(node_edge_node(edge))->id, LANES_CONTROLLER_THREAD};
-    CHECK(instance->origin == REGISTRY_ORIGIN_EUREKA);
-    write_u32(&w, instance->node);
-    write_u64(&w, instance->create_index);
-    write_u64(&w, instance->lease_ms);
-    write_blob(&w, instance->service);
-    write_raw(&w, instance->id);
+    write_u32(&w, record_key->node);
+    write_u64(&w, record_key->generation);
+    write_u64(&w, lease_ms);
+    write_blob(&w, record_key->service);
+    write_raw(&w, record_key->id);
     CHECK(w.err == ERR_OK);
     return lanes_send(node_lanes(edge), controller_thread, LANES_RENEW, buf_bytes(&message));
 }
 
-static void on_eureka_lease_renewal(struct lanes_handler *handler,
-                                    struct lanes_node_thread_address from, struct bytes body)
+enum err discovery_renew_lease(struct node_edge *edge, const struct registry_instance *instance)
+{
+    const struct catalog_about record_key =
+        catalog_instance_record_id(CATALOG_RECORD_INSTANCE, instance);
+    CHECK(instance->lease_ms > 0);
+    return send_lease_message(edge, &record_key, instance->lease_ms);
+}
+
+enum err discovery_release_lease(struct node_edge *edge, struct bytes id, uint64_t holder)
+{
+    const struct catalog_about record_key = {
+        .node = CATALOG_NACOS_NODE, .generation = holder, .id = id};
+    CHECK(holder != 0);
+    return send_lease_message(edge, &record_key, 0);
+}
+
+static void release_held_record(struct discovery *d, struct bytes key, uint64_t holder)
+{
+    struct ap_store *map = gossip_ap_store(d->gossip);
+    if (instance_of_record(ap_store_get(map, key)).holder == holder) {
+        ap_store_remove_keeping_stamp(map, gossip_read_clocks(d->gossip), key);
+    }
+}
+
+static void on_lease_message(struct lanes_handler *handler, struct lanes_node_thread_address from,
+                             struct bytes body)
 {
     uint8_t key[CATALOG_KEY_MAX];
     struct discovery *d = CONTAINER_OF(handler, struct discovery, renewals);
@@ -416,8 +460,14 @@ static void on_eureka_lease_renewal(struct lanes_handler *handler,
     struct ap_write_request lease = {.lease_ms = read_u64(&r)};
     record_key.service = read_blob(&r, REGISTRY_NAME_MAX);
     record_key.id = read_raw(&r, reader_left(&r));
-    if (from.node != node_config(d->node)->id ||
-        ap_store_renew_lease(map, gossip_read_clocks(d->gossip),
+    if (from.node != node_config(d->node)->id) {
+        return;
+    }
+    if (lease.lease_ms == 0) {
+        release_held_record(d, catalog_record_key(&record_key, key), record_key.generation);
+        return;
+    }
+    if (ap_store_renew_lease(map, gossip_read_clocks(d->gossip),
                              catalog_record_key(&record_key, key)) == ERR_OK) {
         return;
     }
@@ -441,7 +491,7 @@ void discovery_leases_open(struct discovery *d)
     const struct soft_record *record = NULL;
     buf_init(&d->expired_keys, ENDED_MAX);
     list_init(&d->remove_expired.link);
-    d->renewals.message = on_eureka_lease_renewal;
+    d->renewals.message = on_lease_message;
     lanes_set_handler(node_lanes(d->edge), LANES_RENEW, &d->renewals);
     while ((record = ap_store_next_record(gossip_ap_store(d->gossip), &cursor)) != NULL) {
         struct catalog_about record_key;

@@ -1,6 +1,8 @@
 /* Keeps the records of list reads in a table that drops the least recently read service.
  *
- * A record is encoded as: key u64 | for each protocol {period_ms varint | remaining_ms varint}. */
+ * A record is encoded as: key u64 | for each protocol {period_ms varint | remaining_ms varint}.
+ * Released versions fix the number of protocols in a record. So the reads of Nacos clients have
+ * their own record, under a key that those versions never look up, and use its first slot. */
 #include "discovery/discovery_list_reads.h"
 
 #include "discovery/discovery_priv.h"
@@ -13,6 +15,7 @@
 
 enum {
     RECORDS_MAX = 16384,
+    SLOTS = LIST_NACOS,
     KEY_NAME_BYTES = 256, /* longer names share the key of their beginning */
     PERIOD_MAX_MS = 10 * 60 * 1000
 };
@@ -31,14 +34,16 @@ static const struct {
     [LIST_DNS] = {CLK_S(35), 0},
     /* Dubbo may delay a notification by 5 s. */
     [LIST_ZOOKEEPER] = {CLK_S(40), CLK_S(10)},
+    /* As for Consul. The frontend repeats the read of a subscriber. */
+    [LIST_NACOS] = {CLK_S(40), 0},
 };
 
 struct list_read_record {
     struct map_node by_key;
     struct list by_age;
     struct list unsent;
-    clk_ns period[LIST_PROTOCOLS]; /* 0 if no client of the protocol has listed the service */
-    clk_ns until[LIST_PROTOCOLS];  /* when the newest list expires */
+    clk_ns period[SLOTS]; /* 0 if no client of the protocol has listed the service */
+    clk_ns until[SLOTS];  /* when the newest list expires */
 };
 
 struct list_reads {
@@ -104,6 +109,11 @@ static struct list_read_record *find_record(const struct list_reads *reads, uint
     return node != NULL ? CONTAINER_OF(node, struct list_read_record, by_key) : NULL;
 }
 
+static uint64_t record_key_for(uint64_t key, enum list_protocol protocol)
+{
+    return protocol == LIST_NACOS ? ~key : key;
+}
+
 /* `until` is 0 for a list that has expired. */
 static struct list_read_record *extend_record(struct list_reads *reads, uint64_t key,
                                               size_t protocol, clk_ns period, clk_ns until)
@@ -132,11 +142,11 @@ void list_reads_record(struct list_reads *reads, enum list_protocol protocol, st
     if (reads == NULL) {
         return;
     }
-    const uint64_t key = list_reads_key(service);
+    const uint64_t key = record_key_for(list_reads_key(service), protocol);
     const clk_ns period = min_u64(CACHING[protocol].period + ttl, CLK_MS(PERIOD_MAX_MS));
     mutex_lock(&reads->lock);
     struct list_read_record *record =
-        extend_record(reads, key, (size_t)protocol, period, now + period);
+        extend_record(reads, key, (size_t)protocol % SLOTS, period, now + period);
     list_move_to_tail(&reads->unsent, &record->unsent);
     mutex_unlock(&reads->lock);
 }
@@ -174,15 +184,18 @@ struct bytes list_reads_record_znode(struct list_reads *reads, struct table_txn 
     return name;
 }
 
-static void raise_expiry_by_record(const struct list_read_record *record, clk_ns unlisted_at,
-                                   struct list_cache_expiry *expiry)
+static void raise_expiry_by_key(const struct list_reads *reads, uint64_t key, clk_ns unlisted_at,
+                                struct list_cache_expiry *expiry)
 {
-    for (enum list_protocol protocol = LIST_EUREKA; record != NULL && protocol < LIST_PROTOCOLS;
-         protocol++) {
-        const clk_ns at =
-            max_u64(min_u64(record->until[protocol], unlisted_at + record->period[protocol]),
-                    unlisted_at + CACHING[protocol].reaction);
-        if (record->period[protocol] > 0 && at > expiry->at) {
+    for (enum list_protocol protocol = LIST_EUREKA; protocol < LIST_PROTOCOLS; protocol++) {
+        const struct list_read_record *record = find_record(reads, record_key_for(key, protocol));
+        const size_t slot = (size_t)protocol % SLOTS;
+        if (record == NULL || record->period[slot] == 0) {
+            continue;
+        }
+        const clk_ns at = max_u64(min_u64(record->until[slot], unlisted_at + record->period[slot]),
+                                  unlisted_at + CACHING[protocol].reaction);
+        if (at > expiry->at) {
             *expiry = (struct list_cache_expiry){at, protocol};
         }
     }
@@ -193,8 +206,8 @@ void list_reads_raise_expiry(struct list_reads *reads, uint64_t key, clk_ns unli
 {
     if (reads != NULL) {
         mutex_lock(&reads->lock);
-        raise_expiry_by_record(find_record(reads, key), unlisted_at, expiry);
-        raise_expiry_by_record(find_record(reads, ALL_SERVICES), unlisted_at, expiry);
+        raise_expiry_by_key(reads, key, unlisted_at, expiry);
+        raise_expiry_by_key(reads, ALL_SERVICES, unlisted_at, expiry);
         mutex_unlock(&reads->lock);
     }
 }
@@ -202,7 +215,7 @@ void list_reads_raise_expiry(struct list_reads *reads, uint64_t key, clk_ns unli
 static void encode_record(const struct list_read_record *record, clk_ns now, struct writer *w)
 {
     write_u64(w, record->by_key.hash);
-    for (size_t i = 0; i < LIST_PROTOCOLS; i++) {
+    for (size_t i = 0; i < SLOTS; i++) {
         write_varint(w, record->period[i] / CLK_MS(1));
         write_varint(w, (record->until[i] - min_u64(record->until[i], now)) / CLK_MS(1));
     }
@@ -235,7 +248,7 @@ void list_reads_merge(struct list_reads *reads, struct reader *r, clk_ns now)
     mutex_lock(&reads->lock);
     while (reader_left(r) > 0 && reader_ok(r)) {
         const uint64_t key = read_u64(r);
-        for (size_t i = 0; i < LIST_PROTOCOLS; i++) {
+        for (size_t i = 0; i < SLOTS; i++) {
             const clk_ms period_ms = min_u64(read_varint(r), PERIOD_MAX_MS);
             const clk_ms remaining_ms = min_u64(read_varint(r), period_ms);
             if (reader_ok(r) && period_ms > 0) {

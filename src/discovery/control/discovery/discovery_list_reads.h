@@ -20,6 +20,7 @@ enum list_protocol {
     LIST_CONSUL,
     LIST_DNS,
     LIST_ZOOKEEPER,
+    LIST_NACOS,
     LIST_PROTOCOLS
 };
 

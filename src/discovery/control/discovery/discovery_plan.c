@@ -24,7 +24,7 @@ enum err discovery_locate_instance_store(struct table_txn *txn,
 {
     struct discovery_instance_storage placement = {.mode = REGISTRY_CP};
     enum err err =
-        registry_is_outside(instance->node)
+        registry_is_outside(instance->node) || registry_is_persistent(instance)
             ? ERR_OK
             : catalog_effective_mode(txn, instance->service, instance->origin, &placement.mode);
     if (err == ERR_OK) {
@@ -226,7 +226,8 @@ static void record_service_mode_in_plan(struct write_plan_builder *p, struct byt
                                         enum registry_origin origin, enum registry_mode mode)
 {
     struct discovery_write_plan *plan = p->plan;
-    plan->service_len = service.len <= sizeof(plan->service) ? service.len : 0;
+    const bool may_change_mode = origin != REGISTRY_ORIGIN_NACOS;
+    plan->service_len = may_change_mode && service.len <= sizeof(plan->service) ? service.len : 0;
     if (plan->service_len > 0) {
         memcpy(plan->service, service.data, service.len);
     }
@@ -240,7 +241,9 @@ static enum err plan_registration(struct write_plan_builder *p)
     struct discovery_instance_storage fresh = {.mode = REGISTRY_CP};
     struct discovery_instance_storage placement = fresh;
     struct registry_instance old;
-    enum err err = catalog_effective_mode(p->txn, subject->service, subject->origin, &fresh.mode);
+    enum err err = subject->is_persistent ? ERR_OK
+                                          : catalog_effective_mode(p->txn, subject->service,
+                                                                   subject->origin, &fresh.mode);
     record_service_mode_in_plan(p, subject->service, subject->origin, fresh.mode);
     if (err == ERR_OK) {
         err = registry_instance_on(p->txn, subject->node, subject->instance_id, &old);

@@ -4,7 +4,7 @@
  *   discovery_plan.c          on any edge thread: decides where a command goes
  *   discovery_write.c         on any edge thread: sends the command there
  *   discovery_ap_store.c      applies a command to the AP store; system checks
- *   discovery_lease.c         Eureka leases and self-preservation
+ *   discovery_lease.c         leases of Eureka and Nacos; self-preservation
  *   discovery_health.c        results of checks
  *   discovery_heartbeat_note_limit.c    rate-limits heartbeat notes that change constantly
  *   discovery_reconcile.c     on the leader: migrates instances, deletes orphaned records
@@ -133,7 +133,7 @@ struct discovery_write_step {
 struct discovery_write_plan {
     struct discovery_write_step *steps;
     /* The mode on which the plan is based, and the origin and service that determined that mode.
-     * `service_len` is 0 if the instance is unknown. */
+     * `service_len` is 0 if the instance is unknown, or if its mode cannot change. */
     enum registry_mode mode;
     enum registry_origin origin;
     size_t service_len;

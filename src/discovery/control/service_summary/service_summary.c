@@ -39,7 +39,7 @@ void service_summary_free(struct service_summary_table *service_summary)
 static void add_to_counts(struct service_summary_counts *counts,
                           const struct service_summary_instance_traits *instance, int by)
 {
-    CHECK(instance->status <= REGISTRY_CRITICAL && instance->origin <= REGISTRY_ORIGIN_FLEET);
+    CHECK(instance->status <= REGISTRY_CRITICAL && instance->origin <= REGISTRY_ORIGIN_LAST);
     counts->status[instance->status] += (uint32_t)by;
     counts->origin[instance->origin] += (uint32_t)by;
     counts->available += instance->mode == REGISTRY_AP ? (uint32_t)by : 0;

@@ -28,7 +28,7 @@ struct service_summary_instance_traits {
 /* Instance counts, broken down by each field of struct service_summary_instance_traits. */
 struct service_summary_counts {
     uint32_t status[REGISTRY_CRITICAL + 1];
-    uint32_t origin[REGISTRY_ORIGIN_FLEET + 1];
+    uint32_t origin[REGISTRY_ORIGIN_LAST + 1];
     uint32_t available; /* instances in AP mode */
     uint32_t all;
 };

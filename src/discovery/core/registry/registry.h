@@ -99,7 +99,8 @@ enum {
 
 /* Command kinds. The version of a command body is the feature level that it requires (level.h).
  * Version 2 uses the registration model described at the top of this file. Version 4 has the same
- * layout, and allows longer names and ids and more metadata. */
+ * layout, and allows longer names and ids and more metadata. Version 5 registers an instance of
+ * Nacos. */
 enum {
     REGISTRY_CMD_SERVICE_REGISTER = 0x0201,
     REGISTRY_CMD_SERVICE_DEREGISTER = 0x0202,
@@ -149,7 +150,9 @@ enum registry_origin {
     REGISTRY_ORIGIN_EUREKA = 2, /* This origin and those below require feature level 2. */
     REGISTRY_ORIGIN_ZOOKEEPER = 3,
     /* deployed by Flotilla; the supervisor on its node runs the instance */
-    REGISTRY_ORIGIN_FLEET = 4
+    REGISTRY_ORIGIN_FLEET = 4,
+    REGISTRY_ORIGIN_NACOS = 5, /* requires feature level 5 */
+    REGISTRY_ORIGIN_LAST = REGISTRY_ORIGIN_NACOS
 };
 
 /* Eureka's five instance states, reported by the instance itself or set by an operator. */
@@ -168,7 +171,7 @@ enum registry_mode {
     REGISTRY_AP = 2         /* in the AP store: any node accepts writes */
 };
 
-/* Returns "consul", "eureka", "zookeeper" or "fleet" as a static string. */
+/* Returns "consul", "eureka", "zookeeper", "fleet" or "nacos" as a static string. */
 const char *registry_origin_name(enum registry_origin origin);
 /* Returns the state's name ("UP", "OUT_OF_SERVICE", ...) as a static string. */
 const char *registry_state_name(enum registry_state state);
@@ -258,17 +261,29 @@ struct registry_instance {
     struct bytes socket_path;
     struct bytes proxy; /* a JSON object; empty if there is none */
     bool is_native;
-    /* Fields used only by Eureka instances. `said` is the state that the instance itself
+    /* Fields used only by Eureka and Nacos instances. `said` is the state that the instance itself
      * reported. */
     enum registry_state said;
-    uint64_t lease_ms; /* The instance expires after this long without a heartbeat. Must be > 0. */
-    uint64_t dirty_ms; /* time of the instance's last change, by the instance's own clock */
+    /* The instance expires after this long without a heartbeat. 0 only for a persistent Nacos
+     * instance. */
+    uint64_t lease_ms;
+    uint64_t dirty_ms; /* Eureka: time of the instance's last change, by the instance's own clock */
+    /* Fields used only by Nacos instances. */
+    uint64_t grace_ms; /* how long the instance stays, as unhealthy, after its lease has expired */
+    uint64_t holder;   /* identifies the registration that a connection holds; 0 if none does */
+    uint32_t weight_hundredths; /* `weight_passing` is this weight, rounded */
     /* Set by apply. True if the service already had an instance with this id on another node when
      * this instance was registered. The instance's keys then include its node number. */
     bool apart;
     uint64_t create_index; /* set by apply, like modify_index */
     uint64_t modify_index;
 };
+
+/* True for a Nacos instance that stays until it is deregistered. It is always stored as CP. */
+static inline bool registry_is_persistent(const struct registry_instance *instance)
+{
+    return instance->origin == REGISTRY_ORIGIN_NACOS && instance->lease_ms == 0;
+}
 
 static inline bool registry_says_mesh(const struct registry_instance *instance)
 {
@@ -506,6 +521,7 @@ struct registry_subject {
     enum registry_origin origin; /* set for a service registration only */
     struct bytes address;        /* set for a service registration only */
     uint16_t port;               /* set for a service registration only */
+    bool is_persistent;          /* set for a service registration only */
     struct bytes instance_id;    /* empty if the command refers to a check or to the node */
     struct bytes check_id;       /* set for a check deregistration; otherwise empty */
     struct registry_maintenance maintenance; /* set for a maintenance command only */

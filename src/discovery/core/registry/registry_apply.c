@@ -418,7 +418,8 @@ enum err registry_apply(struct apply *a, uint16_t kind, struct bytes body)
     struct reader r = reader_of(body);
     uint8_t version = read_u8(&r);
     const bool is_known = version == 1 || version == 2 ||
-                          (version == LEVEL_FOURTH && kind != REGISTRY_CMD_CHECKS_REASSIGN);
+                          (version == LEVEL_FOURTH && kind != REGISTRY_CMD_CHECKS_REASSIGN) ||
+                          (version == LEVEL_FIFTH && kind == REGISTRY_CMD_SERVICE_REGISTER);
     if (reader_ok(&r) && !is_known) {
         return ERR_UNSUPPORTED;
     }

@@ -7,6 +7,7 @@
  *             meta count varint, {key, value} blobs |
  *             tagged count varint, {tag, address blobs, port u16} | document blob
  *             of Eureka's also: state u8 | lease, dirty varints
+ *             of Nacos's also: state u8 | lease, grace, holder, weight in hundredths varints
  *             with ORIGIN_WITH_WHO in the origin (level 2) also: who blob
  *             with ORIGIN_WITH_MESH (level 2) also: socket path, proxy blobs | native u8
  *   check:    id, name, notes blobs | type u8 | status u8 | output blob | interval, timeout, ttl,
@@ -177,6 +178,13 @@ void registry_instance_write(struct writer *w, const struct registry_instance *i
         write_varint(w, instance->lease_ms);
         write_varint(w, instance->dirty_ms);
     }
+    if (instance->origin == REGISTRY_ORIGIN_NACOS) {
+        write_u8(w, (uint8_t)instance->said);
+        write_varint(w, instance->lease_ms);
+        write_varint(w, instance->grace_ms);
+        write_varint(w, instance->holder);
+        write_varint(w, instance->weight_hundredths);
+    }
     if (instance->who.len > 0) {
         write_blob(w, instance->who);
     }
@@ -203,7 +211,9 @@ void registry_instance_read(struct reader *r, uint8_t version,
     origin = with_who ? (uint8_t)(origin - ORIGIN_WITH_WHO) : origin;
     bool with_mesh = version > 1 && (origin & ORIGIN_WITH_MESH) != 0;
     origin = with_mesh ? (uint8_t)(origin - ORIGIN_WITH_MESH) : origin;
-    if (origin == 0 || origin > (version > 1 ? REGISTRY_ORIGIN_FLEET : REGISTRY_ORIGIN_CONSUL)) {
+    const bool is_nacos = origin == REGISTRY_ORIGIN_NACOS && version >= LEVEL_FIFTH;
+    if (origin == 0 ||
+        (!is_nacos && origin > (version > 1 ? REGISTRY_ORIGIN_FLEET : REGISTRY_ORIGIN_CONSUL))) {
         fail(r);
     }
     instance->origin = (enum registry_origin)origin;
@@ -212,10 +222,13 @@ void registry_instance_read(struct reader *r, uint8_t version,
     instance->meta = read_list(r, 2, 0);
     instance->tagged = read_list(r, 2, sizeof(uint16_t));
     instance->document = read_any(r);
-    bool leased = origin == REGISTRY_ORIGIN_EUREKA;
+    bool leased = origin == REGISTRY_ORIGIN_EUREKA || is_nacos;
     instance->said = leased ? (enum registry_state)read_u8(r) : REGISTRY_UP;
     instance->lease_ms = leased ? read_varint(r) : 0;
-    instance->dirty_ms = leased ? read_varint(r) : 0;
+    instance->dirty_ms = leased && !is_nacos ? read_varint(r) : 0;
+    instance->grace_ms = is_nacos ? read_varint(r) : 0;
+    instance->holder = is_nacos ? read_varint(r) : 0;
+    instance->weight_hundredths = is_nacos ? read_small(r) : 0;
     instance->who = with_who ? read_any(r) : (struct bytes){NULL, 0};
     instance->socket_path = with_mesh ? read_any(r) : (struct bytes){NULL, 0};
     instance->proxy = with_mesh ? read_any(r) : (struct bytes){NULL, 0};

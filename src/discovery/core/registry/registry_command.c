@@ -1,7 +1,7 @@
 /* Registry: the bodies of its commands.
  *
  * Place: core; see registry.h. After version u8, which is 1, or 2 where the first level's limits do
- * not do, or 4 where the limits of version 2 do not do:
+ * not do, or 4 where the limits of version 2 do not do, or 5 to register an instance of Nacos:
  *   service register:   node u32 | flags u8 | instance | check count u8 | checks
  *                       flags: 1 replace checks; of version 2 also 2 one machine, 4 only known
  *   service deregister: node u32 | instance id blob
@@ -73,6 +73,9 @@ static enum err validate_registration(const struct registry_register *reg, uint8
 enum err registry_register_encode(const struct registry_register *reg, struct buf *to)
 {
     uint8_t version = reg->level <= LEVEL_FIRST ? 1 : 2;
+    if (reg->instance->origin == REGISTRY_ORIGIN_NACOS && reg->level >= LEVEL_FIFTH) {
+        version = LEVEL_FIFTH;
+    }
     if (reg->check_count > (version == 1 ? REGISTRY_CHECKS_FIRST : REGISTRY_CHECKS_MAX)) {
         return ERR_TOO_LARGE;
     }
@@ -81,7 +84,8 @@ enum err registry_register_encode(const struct registry_register *reg, struct bu
     const bool is_on_bridge = reg->instance->origin == REGISTRY_ORIGIN_CONSUL &&
                               !registry_is_outside(reg->instance->node) &&
                               registry_is_bridge_address(reg->instance->address);
-    if ((err == ERR_TOO_LARGE || is_on_bridge) && reg->level >= LEVEL_FOURTH) {
+    if ((err == ERR_TOO_LARGE || is_on_bridge) && reg->level >= LEVEL_FOURTH &&
+        version < LEVEL_FOURTH) {
         version = LEVEL_FOURTH;
         err = validate_registration(reg, version);
     }
@@ -245,6 +249,7 @@ enum err registry_subject_of(uint16_t kind, struct bytes body, struct registry_s
         subject.origin = instance.origin;
         subject.address = instance.address;
         subject.port = instance.port;
+        subject.is_persistent = registry_is_persistent(&instance);
         subject.instance_id = instance.id;
     } else if (kind == REGISTRY_CMD_CHECK_DEREGISTER) {
         subject.check_id = read_blob(&r, REGISTRY_CHECK_ID_MAX);
@@ -277,6 +282,8 @@ enum err registry_instance_again_encode(struct bytes row, struct buf *to)
         reg.level = LEVEL_FIRST;
     } else if (registry_instance_check(&instance, LEVEL_SECOND, &reason) == ERR_OK) {
         reg.level = LEVEL_SECOND;
+    } else if (instance.origin == REGISTRY_ORIGIN_NACOS) {
+        reg.level = LEVEL_FIFTH;
     }
     return registry_register_encode(&reg, to);
 }

@@ -43,6 +43,7 @@ const char *registry_origin_name(enum registry_origin origin)
     return origin == REGISTRY_ORIGIN_EUREKA      ? "eureka"
            : origin == REGISTRY_ORIGIN_ZOOKEEPER ? "zookeeper"
            : origin == REGISTRY_ORIGIN_FLEET     ? "fleet"
+           : origin == REGISTRY_ORIGIN_NACOS     ? "nacos"
                                                  : "consul";
 }
 
@@ -323,6 +324,12 @@ static const char *origin_fault(const struct registry_instance *i, uint32_t leve
     }
     if (i->origin == REGISTRY_ORIGIN_CONSUL) {
         return NULL;
+    }
+    if (i->origin == REGISTRY_ORIGIN_NACOS && level >= LEVEL_FIFTH) {
+        return i->said >= REGISTRY_UP && i->said <= REGISTRY_UNKNOWN && duration_ok(i->lease_ms) &&
+                       duration_ok(i->grace_ms) && i->weight_hundredths <= 100 * REGISTRY_WEIGHT_MAX
+                   ? NULL
+                   : "an instance of Nacos needs a status, a weight and timeouts of at most a year";
     }
     if (level == LEVEL_FIRST || i->origin < REGISTRY_ORIGIN_EUREKA ||
         i->origin > REGISTRY_ORIGIN_FLEET) {

@@ -21,7 +21,7 @@
  *      only the dead node's machine could run it.
  *   3. A Eureka instance has the check "eureka:<id>", whose output begins with the state that the
  *      instance reported. In every protocol, a status override is represented by the maintenance
- *      check.
+ *      check. A Nacos instance has such a check too, "nacos:<id>".
  *   4. A znode that cannot be parsed is not an instance, and is counted in a metric. Znodes that
  *      are not world-readable (unless ACLs are enabled), or that the curator_mirror module created
  *      from an instance, are not instances either.
@@ -39,6 +39,8 @@
 enum {
     /* The pseudo node number of instances stored in znodes, which belong to no cluster node. */
     CATALOG_ZOOKEEPER_NODE = MEMBER_COUNT_MAX + 1,
+    /* The pseudo node number of Nacos instances. Their ids include the service name. */
+    CATALOG_NACOS_NODE = MEMBER_COUNT_MAX + 2,
     CATALOG_EUREKA_BLOCK = 256
 };
 
@@ -67,7 +69,7 @@ ERR_CHECKED enum err catalog_eureka_find_unused_node(struct table_txn *txn, stru
                                                      struct bytes id, uint32_t *ret_node);
 
 /* Like external_node_or_member_get, but also handles pseudo nodes. They appear as the members
- * "zookeeper" and "eureka", which are always alive. */
+ * "zookeeper", "nacos" and "eureka", which are always alive. */
 ERR_CHECKED enum err catalog_member(struct table_txn *txn, uint32_t node,
                                     struct member *ret_member);
 /* Returns the address at which the instance is reached: its own address if it has one, otherwise
@@ -87,9 +89,9 @@ enum catalog_audience {
 
 /* A request for the instances of a service. If a process is registered more than once, the clients
  * of a protocol (`by`) see the registrations made through that protocol. If there are none, they
- * see a single registration: the deployed one, or else the first healthy one of Consul's, Eureka's
- * and ZooKeeper's. Other audiences see that single registration and, unless it is the deployed
- * one, all of Consul's. */
+ * see a single registration: the deployed one, or else the first healthy one of Consul's, Eureka's,
+ * ZooKeeper's and Nacos's. Other audiences see that single registration and, unless it is the
+ * deployed one, all of Consul's. */
 struct catalog_ask {
     struct bytes service;
     enum registry_origin by; /* the clients' protocol; 0 means Consul */
@@ -128,10 +130,10 @@ enum catalog_backing_store {
     CATALOG_ZNODE
 };
 
-/* The state of a Eureka instance's lease. */
+/* The state of the lease of a Eureka or Nacos instance. */
 enum catalog_lease_state {
     CATALOG_LEASE_ACTIVE,
-    /* expired, but the instance is kept because too few other instances remain */
+    /* expired, but the instance is kept: by Eureka's self-preservation, or for its `grace_ms` */
     CATALOG_LEASE_KEPT,
     CATALOG_LEASE_ENDED /* expired; the removal of this CP instance is waiting for a quorum */
 };
@@ -151,7 +153,8 @@ ERR_CHECKED enum err catalog_where_get(struct table_txn *txn, uint32_t node, str
                                        struct catalog_where *ret_where);
 /* Returns the mode that currently applies to a registration through the protocol `origin`. This is
  * the mode set for the service, if any; otherwise AP for Eureka and CP for other protocols.
- * Instances deployed by the fleet are always AP. */
+ * Instances deployed by the fleet are always AP. So are those of Nacos, except that callers must
+ * store a persistent one as CP (registry_is_persistent). */
 ERR_CHECKED enum err catalog_effective_mode(struct table_txn *txn, struct bytes service,
                                             enum registry_origin origin,
                                             enum registry_mode *ret_mode);
@@ -191,6 +194,7 @@ struct catalog_state {
     enum registry_state state;    /* the effective state, on which clients should act */
     enum registry_state override; /* the state set by an operator; 0 if there is no override */
     bool kept;                    /* true if the lease state is CATALOG_LEASE_KEPT */
+    bool fails; /* a check fails, other than maintenance and the self-reported state */
 };
 
 ERR_CHECKED enum err catalog_state_of(struct table_txn *txn,

@@ -244,6 +244,7 @@ static enum err schedule_aliased(struct catalog *c, const struct instance_locati
 {
     const struct bytes place = place_of_key(is_present ? row->alias : row->place, id);
     TRY(schedule_place(c, CATALOG_DUE_ALL, place, REGISTRY_ORIGIN_CONSUL, 1));
+    TRY(schedule_place(c, CATALOG_DUE_ALL, place, REGISTRY_ORIGIN_NACOS, 1));
     return schedule_place(c, CATALOG_DUE_ALL, place, REGISTRY_ORIGIN_ZOOKEEPER, 1);
 }
 
@@ -498,8 +499,7 @@ static enum err choose_place(struct catalog *c, const struct registry_instance *
     if (choice->address.len == 0) {
         return ERR_OK;
     }
-    if (instance->origin == REGISTRY_ORIGIN_CONSUL ||
-        instance->origin == REGISTRY_ORIGIN_ZOOKEEPER) {
+    if (instance->origin != REGISTRY_ORIGIN_EUREKA && instance->origin != REGISTRY_ORIGIN_FLEET) {
         TRY(err_ignore(find_by_alias(c->a.txn, instance, choice->address, &eureka), ERR_NOT_FOUND));
     }
     if (eureka.origin == REGISTRY_ORIGIN_EUREKA && eureka.address.len > 0) {
@@ -585,8 +585,8 @@ static enum err visit_address_row(void *context, struct bytes key, struct bytes 
     struct catalog_instance_at_address placed = {.origin = (enum registry_origin)origin,
                                                  .node = __builtin_bswap32(read_u32(&r))};
     placed.id = read_raw(&r, reader_left(&r));
-    return reader_ok(&r) && origin <= REGISTRY_ORIGIN_FLEET ? walk->visit(walk->context, &placed)
-                                                            : ERR_CORRUPT;
+    return reader_ok(&r) && origin <= REGISTRY_ORIGIN_LAST ? walk->visit(walk->context, &placed)
+                                                           : ERR_CORRUPT;
 }
 
 enum err catalog_each_at_address_key(struct table_txn *txn, struct bytes prefix,

@@ -1,7 +1,7 @@
 /* Builds a catalog instance from its source and from the related records in the AP store.
  *
  *   source (replicated state, AP store or znodes) --> health and owner of each check
- *   --> Eureka check --> system checks --> inherited checks */
+ *   --> Eureka or Nacos check --> system checks --> inherited checks */
 #include "catalog/catalog_eureka_marks.h"
 #include "catalog/catalog_priv.h"
 #include "level/level.h"
@@ -177,6 +177,25 @@ static enum err add_eureka_check(struct catalog *c, const struct registry_instan
     return registry_entry_append_check(&check, &c->entry);
 }
 
+/* An output that is only a state's name is inherited by the process's other registrations. */
+static enum err add_nacos_check(struct catalog *c, const struct registry_instance *instance,
+                                enum catalog_lease_state lease)
+{
+    uint8_t id[REGISTRY_CHECK_ID_MAX];
+    struct registry_check check = catalog_synthetic_check(instance);
+    const bool is_silent = lease != CATALOG_LEASE_ACTIVE;
+    check.id = registry_named_id(BYTES_LITERAL("nacos"), instance->id, id);
+    check.name = BYTES_LITERAL("Nacos");
+    check.status =
+        instance->said == REGISTRY_UP && !is_silent ? REGISTRY_PASSING : REGISTRY_CRITICAL;
+    check.output = is_silent ? BYTES_LITERAL("The client has stopped sending heartbeats")
+                             : bytes_of_str(registry_state_name(instance->said));
+    if (instance->said == REGISTRY_OUT_OF_SERVICE) {
+        check.notes = BYTES_LITERAL("The instance is disabled, or its weight is 0");
+    }
+    return registry_entry_append_check(&check, &c->entry);
+}
+
 /* Adds a critical check if the instance's node is dead and no other live node is on the same
  * machine. Used for instances without a running check, whose health depends only on their
  * machine. */
@@ -266,6 +285,8 @@ static enum err build_catalog_entry(struct catalog *c, struct registry_instance_
     }
     if (instance->origin == REGISTRY_ORIGIN_EUREKA) {
         TRY(add_eureka_check(c, instance, lease, has_override_up));
+    } else if (instance->origin == REGISTRY_ORIGIN_NACOS) {
+        TRY(add_nacos_check(c, instance, lease));
     }
     TRY(table_each(c->a.txn, TABLE_SOURCES, catalog_record_key(&record_id, prefix),
                    add_check_from_ap_record, &system_checks));

@@ -19,7 +19,7 @@ enum {
     /* A change needs three rounds at most. Two registrations that use one check id take the check
      * from each other in every round. */
     ROUNDS_MAX = 6,
-    ORIGINS = REGISTRY_ORIGIN_FLEET + 1,
+    ORIGINS = REGISTRY_ORIGIN_LAST + 1,
     LISTS = ORIGINS + 1, /* a registration's own list, the speakers' and the other layout's */
     VIEW_KEY_MAX = 1 + sizeof(uint32_t) + REGISTRY_ID_MAX,
     QUOTED_MAX = 256 /* bytes of an id, a name or an output in an inherited check's output */
@@ -78,8 +78,7 @@ static bool is_about_process(const struct failure_search *search,
                              const struct registry_check *check)
 {
     if (check->type == REGISTRY_CHECK_NONE) {
-        return search->source->origin == REGISTRY_ORIGIN_EUREKA &&
-               bytes_has_prefix(check->id, BYTES_LITERAL("eureka:")) &&
+        return catalog_is_reported_state(search->source, check) &&
                bytes_eq_str(check->output, registry_state_name(search->source->said));
     }
     if (check->owner == 0 || search->source->origin == REGISTRY_ORIGIN_FLEET) {
@@ -200,7 +199,8 @@ static enum err stop_at_lost_heartbeat(void *context, const struct registry_chec
     return is_heartbeat && check->status == REGISTRY_CRITICAL ? ERR_EXISTS : ERR_OK;
 }
 
-/* A process receives requests only while its deployed instance is registered and alive. */
+/* A process receives requests only while its deployed instance is registered and alive. The short
+ * lease of an ephemeral Nacos instance shows that by itself, even if the process's node is down. */
 static enum err read_visibility(const struct registration_group *group,
                                 enum catalog_visibility *ret_visibility)
 {
@@ -211,7 +211,9 @@ static enum err read_visibility(const struct registration_group *group,
         return ERR_OK;
     }
     enum err err = deployed->exists ? ERR_OK : ERR_EXISTS;
-    if (err == ERR_OK && group->self->origin != REGISTRY_ORIGIN_FLEET) {
+    const bool has_own_lease =
+        group->self->origin == REGISTRY_ORIGIN_NACOS && !registry_is_persistent(group->self);
+    if (err == ERR_OK && group->self->origin != REGISTRY_ORIGIN_FLEET && !has_own_lease) {
         err =
             registry_instance_checks(group->txn, &deployed->instance, stop_at_lost_heartbeat, NULL);
     }
@@ -274,8 +276,9 @@ static enum err inherit_from_speaker(struct catalog *c, const struct registratio
         return ERR_OK;
     }
     struct registry_check check = catalog_synthetic_check(group->self);
-    check.name = source->origin == REGISTRY_ORIGIN_CONSUL ? BYTES_LITERAL("consul-health")
-                                                          : BYTES_LITERAL("eureka-health");
+    check.name = source->origin == REGISTRY_ORIGIN_CONSUL  ? BYTES_LITERAL("consul-health")
+                 : source->origin == REGISTRY_ORIGIN_NACOS ? BYTES_LITERAL("nacos-health")
+                                                           : BYTES_LITERAL("eureka-health");
     check.id = registry_named_id(check.name, group->self->id, id);
     return append_inherited_check(c, &check, source, &search.worst);
 }
@@ -319,13 +322,14 @@ enum err catalog_inherit_checks(struct catalog *c, const struct registry_instanc
 
 static uint8_t reader_bit(enum catalog_audience audience, enum registry_origin by)
 {
-    return (uint8_t)(1u << (audience == CATALOG_FOR_CLIENTS
-                                ? (unsigned)by
-                                : (unsigned)REGISTRY_ORIGIN_ZOOKEEPER + (unsigned)audience));
+    if (audience != CATALOG_FOR_CLIENTS) {
+        return (uint8_t)(1u << ((unsigned)REGISTRY_ORIGIN_ZOOKEEPER + (unsigned)audience));
+    }
+    return (uint8_t)(by == REGISTRY_ORIGIN_NACOS ? 1u : 1u << (unsigned)by);
 }
 
 /* Returns the registration that stands for the group where a reader has none of its own: the
- * deployed one, or else the first of Consul's, Eureka's and ZooKeeper's that is not silent. */
+ * deployed one, or else the first of the protocols' speakers that is not silent. */
 static const struct group_speaker *choose_representative(const struct registration_group *group)
 {
     const struct group_speaker *best = &group->speakers[REGISTRY_ORIGIN_FLEET];
@@ -333,9 +337,10 @@ static const struct group_speaker *choose_representative(const struct registrati
         return best;
     }
     best = NULL;
-    for (unsigned origin = REGISTRY_ORIGIN_CONSUL; origin < REGISTRY_ORIGIN_FLEET; origin++) {
+    for (unsigned origin = REGISTRY_ORIGIN_CONSUL; origin < ORIGINS; origin++) {
         const struct group_speaker *speaker = &group->speakers[origin];
-        if (speaker->exists && (best == NULL || (best->is_silent && !speaker->is_silent))) {
+        if (speaker->exists && origin != REGISTRY_ORIGIN_FLEET &&
+            (best == NULL || (best->is_silent && !speaker->is_silent))) {
             best = speaker;
         }
     }
@@ -359,13 +364,14 @@ static uint8_t choose_readers(const struct registration_group *group,
             readers |= reader_bit(CATALOG_FOR_GATEWAY, self->origin);
         }
     }
-    for (unsigned by = REGISTRY_ORIGIN_CONSUL;
-         by < REGISTRY_ORIGIN_FLEET && visibility == CATALOG_VISIBLE_TO_ALL; by++) {
+    for (unsigned by = REGISTRY_ORIGIN_CONSUL; by < ORIGINS && visibility == CATALOG_VISIBLE_TO_ALL;
+         by++) {
         const struct group_speaker *own = &group->speakers[by];
         /* The znode of a Dubbo port is of no use to a client that looks for the HTTP port. */
         const bool has_own = own->exists && (by != REGISTRY_ORIGIN_ZOOKEEPER ||
                                              own->host_port == group->location.process.host_port);
-        if (by == (unsigned)self->origin || (is_chosen && !has_own)) {
+        if (by != REGISTRY_ORIGIN_FLEET &&
+            (by == (unsigned)self->origin || (is_chosen && !has_own))) {
             readers |= reader_bit(CATALOG_FOR_CLIENTS, (enum registry_origin)by);
         }
     }

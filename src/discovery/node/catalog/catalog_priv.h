@@ -333,4 +333,8 @@ ERR_CHECKED enum err catalog_notify_instance_changed(struct catalog *c, uint32_t
 /* Reports the instance whose TABLE_INSTANCES row with this key was deleted. */
 void catalog_notify_instance_removed(const struct catalog *c, struct bytes key);
 
+/* True for the check that holds the state that a Eureka or Nacos instance has reported. */
+bool catalog_is_reported_state(const struct registry_instance *instance,
+                               const struct registry_check *check);
+
 #endif

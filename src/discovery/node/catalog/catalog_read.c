@@ -14,8 +14,9 @@ enum err catalog_member(struct table_txn *txn, uint32_t node, struct member *ret
     *ret_member = (struct member){
         .node = node,
         .state = MEMBER_ALIVE,
-        .name =
-            node == CATALOG_ZOOKEEPER_NODE ? BYTES_LITERAL("zookeeper") : BYTES_LITERAL("eureka"),
+        .name = node == CATALOG_ZOOKEEPER_NODE ? BYTES_LITERAL("zookeeper")
+                : node == CATALOG_NACOS_NODE   ? BYTES_LITERAL("nacos")
+                                               : BYTES_LITERAL("eureka"),
         .create_index = 1,
         .modify_index = 1,
     };
@@ -42,7 +43,7 @@ enum err catalog_effective_mode(struct table_txn *txn, struct bytes service,
 {
     enum registry_mode mode = REGISTRY_MODE_NONE;
     enum err err = registry_mode_get(txn, service, &mode);
-    if (origin == REGISTRY_ORIGIN_FLEET) {
+    if (origin == REGISTRY_ORIGIN_FLEET || origin == REGISTRY_ORIGIN_NACOS) {
         mode = REGISTRY_AP;
     } else if (origin == REGISTRY_ORIGIN_ZOOKEEPER || mode == REGISTRY_MODE_NONE) {
         mode = origin == REGISTRY_ORIGIN_EUREKA ? REGISTRY_AP : REGISTRY_CP;
@@ -106,6 +107,15 @@ bool catalog_is_remark(const struct registry_check *check, struct bytes name)
            bytes_eq(check->id, registry_named_id(name, check->instance_id, id));
 }
 
+bool catalog_is_reported_state(const struct registry_instance *instance,
+                               const struct registry_check *check)
+{
+    return instance->origin == REGISTRY_ORIGIN_NACOS
+               ? bytes_has_prefix(check->id, BYTES_LITERAL("nacos:"))
+               : instance->origin == REGISTRY_ORIGIN_EUREKA &&
+                     bytes_has_prefix(check->id, BYTES_LITERAL("eureka:"));
+}
+
 /* Returns ERR_EXISTS if this instance check has no node to run it, or is the synthetic check that
  * says that no live node is on the instance's machine. */
 static enum err stop_if_check_is_unmonitored(void *context, const struct registry_check *check)
@@ -151,8 +161,7 @@ static enum err merge_check_into_state(void *context, const struct registry_chec
         if (!registry_state_parse(check->notes, &w->override) || w->override == REGISTRY_UP) {
             w->override = REGISTRY_OUT_OF_SERVICE;
         }
-    } else if (w->instance->origin != REGISTRY_ORIGIN_EUREKA ||
-               !bytes_has_prefix(check->id, BYTES_LITERAL("eureka:"))) {
+    } else if (!catalog_is_reported_state(w->instance, check)) {
         /* The five states have no "warning", so an ejection counts as a failure: it must keep
          * clients away. */
         w->fails = w->fails || check->status == REGISTRY_CRITICAL ||
@@ -172,19 +181,23 @@ enum err catalog_state_of(struct table_txn *txn, const struct registry_instance 
     struct catalog_where where = {.lease = CATALOG_LEASE_ACTIVE};
     enum err err = registry_instance_checks(txn, instance, merge_check_into_state, &w);
     if (err == ERR_OK) {
-        err = instance->origin == REGISTRY_ORIGIN_EUREKA
-                  ? catalog_where_get(txn, instance->node, instance->id, &where)
-                  : ERR_OK;
+        err = instance->lease_ms > 0 ? catalog_where_get(txn, instance->node, instance->id, &where)
+                                     : ERR_OK;
     }
     TRY(err_ignore(err, ERR_NOT_FOUND));
-    enum registry_state state = where.lease == CATALOG_LEASE_ENDED ? REGISTRY_DOWN : instance->said;
+    const bool is_silent =
+        where.lease == CATALOG_LEASE_ENDED ||
+        (where.lease == CATALOG_LEASE_KEPT && instance->origin == REGISTRY_ORIGIN_NACOS);
+    enum registry_state state = is_silent ? REGISTRY_DOWN : instance->said;
     if (w.override != 0 && state != REGISTRY_DOWN && state != REGISTRY_STARTING) {
         state = w.override;
     }
     if (state == REGISTRY_UP && w.fails) {
         state = REGISTRY_DOWN;
     }
-    *ret_state = (struct catalog_state){
-        .state = state, .override = w.override, .kept = where.lease == CATALOG_LEASE_KEPT};
+    *ret_state = (struct catalog_state){.state = state,
+                                        .override = w.override,
+                                        .kept = where.lease == CATALOG_LEASE_KEPT,
+                                        .fails = w.fails};
     return ERR_OK;
 }

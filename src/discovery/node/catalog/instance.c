@@ -104,6 +104,13 @@ struct bytes instance_address_for_callers(const struct registry_instance *instan
     return name.len > 0 ? name : instance->address;
 }
 
+uint32_t instance_weight_hundredths(const struct registry_instance *instance)
+{
+    return instance->origin == REGISTRY_ORIGIN_NACOS
+               ? instance->weight_hundredths
+               : 100 * (uint32_t)max_u64(instance->weight_passing, 1);
+}
+
 /* ---- Dubbo's protocols ----------------------------------------------------------------------- */
 
 /* Describes a port with this Dubbo protocol. An unknown protocol is assumed to be based on HTTP, as

@@ -99,6 +99,9 @@ struct bytes instance_meta_get(const struct registry_instance *instance, struct 
  * that an HTTPS port of a Eureka instance is called by the host name in its certificate. */
 struct bytes instance_address_for_callers(const struct registry_instance *instance);
 
+/* Returns the instance's weight in hundredths, because Nacos's weights are fractional. */
+uint32_t instance_weight_hundredths(const struct registry_instance *instance);
+
 /* The port of an instance's process that accepts HTTP requests. */
 struct instance_http_port {
     uint16_t number;   /* 0 if there is none, as with Dubbo's binary protocol */

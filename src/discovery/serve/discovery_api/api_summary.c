@@ -123,7 +123,7 @@ static void write_summary_row(struct json_out *out, const struct service_summary
     write_status_counts(out, counts->status[REGISTRY_PASSING], counts->status[REGISTRY_WARNING],
                         counts->status[REGISTRY_CRITICAL]);
     json_out_field_array(out, "protocols");
-    for (int i = REGISTRY_ORIGIN_CONSUL; i <= REGISTRY_ORIGIN_FLEET; i++) {
+    for (int i = REGISTRY_ORIGIN_CONSUL; i <= REGISTRY_ORIGIN_LAST; i++) {
         if (counts->origin[i] > 0) {
             json_out_str(out, registry_origin_name((enum registry_origin)i));
         }

@@ -214,8 +214,8 @@ struct bytes direct_callers_describe_wait(const struct direct_callers *callers,
                                           const struct instance_lifecycle *lifecycle,
                                           char dest[DIRECT_CALLERS_TEXT_MAX])
 {
-    static const char *const CLIENTS[LIST_PROTOCOLS + 1] = {"Eureka", "Consul", "DNS", "ZooKeeper",
-                                                            "discovery"};
+    static const char *const CLIENTS[LIST_PROTOCOLS + 1] = {"Eureka",    "Consul", "DNS",
+                                                            "ZooKeeper", "Nacos",  "discovery"};
     char time[TEXT_DURATION_MAX];
     const clk_ns wait =
         lifecycle->called_until - min_u64(lifecycle->called_until, callers->listed_at);

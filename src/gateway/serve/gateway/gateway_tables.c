@@ -162,7 +162,7 @@ static enum err collect(void *context, const struct registry_instance *instance,
     struct gateway_endpoint_def def = {.id = instance->id,
                                        .apart = catalog_apart(instance),
                                        .down = down,
-                                       .weight = instance->weight_passing,
+                                       .weight = instance_weight_hundredths(instance),
                                        .speaks_h2 = speaks_h2(instance),
                                        .release = release_of(instance)};
     def.deployed_key = deployed_id.len > 0 ? gateway_deployed_key(deployed_id) : 0;
