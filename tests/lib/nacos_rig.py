@@ -75,13 +75,15 @@ def unwrap(message: bytes) -> Json:
 class Client:
     """One gRPC connection to the listener with this HTTP port. It acknowledges pushes while `acknowledges` is true."""
 
-    def __init__(self, port: int, token: str = "", set_up: bool = True, ca: bytes | None = None, host: str = "127.0.0.1") -> None:
+    def __init__(self, port: int, token: str = "", set_up: bool = True, ca: bytes | None = None, host: str = "127.0.0.1",
+                 agent: str = "test") -> None:
         self.token, self.acknowledges = token, True
         self.pushes: queue.Queue[Json] = queue.Queue()
         self.outgoing: queue.Queue[bytes | None] = queue.Queue()
         self.ended = threading.Event()
         target = f"{host}:{port + GRPC_OFFSET}"
-        options = [("grpc.use_local_subchannel_pool", 1), ("grpc.enable_http_proxy", 0), ("grpc.max_receive_message_length", -1)]
+        options = [("grpc.use_local_subchannel_pool", 1), ("grpc.enable_http_proxy", 0), ("grpc.max_receive_message_length", -1),
+                   ("grpc.primary_user_agent", agent)]
         self.channel = (grpc.insecure_channel(target, options) if ca is None else
                         grpc.secure_channel(target, grpc.ssl_channel_credentials(ca), options))
         self.unary = self.channel.unary_unary(UNARY)

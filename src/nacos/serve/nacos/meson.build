@@ -5,5 +5,12 @@ serve_sources += files(
   'nacos_connection.c',
   'nacos_login.c',
   'nacos_naming.c',
+  'nacos_naming_held.c',
+  'nacos_naming_input.c',
+  'nacos_naming_lists.c',
+  'nacos_naming_read.c',
+  'nacos_naming_render.c',
+  'nacos_naming_udp.c',
+  'nacos_naming_write.c',
   'nacos_params.c',
 )

@@ -1,0 +1,1 @@
+core_sources += files('nacos_instance.c', 'nacos_name.c')
