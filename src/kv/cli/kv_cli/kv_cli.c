@@ -102,10 +102,12 @@ static const struct cli_command COMMANDS[] = {
      "VALUE is a literal string, - for standard input, or @FILE for a file.\n",
      "  flotilla config set config/orders/ db/pool=20 db/url=jdbc:postgresql://db2/orders\n",
      FLAGS_OF(FLAGS_COMMON), CONFIG_ACTION(cli_config_set, 2, FLAGS_ANY_COUNT)},
-    {"config history", "[PREFIX]", "List the changes to shared keys",
+    {"config history", "[PREFIX]", "List the changes to shared keys and Nacos documents",
      "Shows the time, author and protocol of each change. Here and in config diff and config rollback,\n"
-     "PREFIX selects all keys that start with it.\n",
-     "  flotilla config history config/orders/\n",
+     "PREFIX selects all keys that start with it. Nacos documents, the keys below nacos/ and\n"
+     "PROJECT/nacos/, always have a history; the key of a document selects only that document.\n",
+     "  flotilla config history config/orders/\n"
+     "  flotilla config history nacos/public/DEFAULT_GROUP/orders.yml\n",
      FLAGS_OF(FLAGS_CONFIG_HISTORY), CONFIG_ACTION(cli_config_history, 0, 1)},
     {"config diff", "PREFIX [VERSION [VERSION]]", "Compare two versions of shared keys",
      "With one VERSION, compares that version with the current values. With none, shows the last\n"

@@ -98,7 +98,7 @@ static enum err apply_unshare_prefix(struct apply *a, struct reader *r)
 
 /* ---- the other commands ---------------------------------------------------------------------- */
 
-static enum err apply_shared_key_writes(struct apply *a, struct reader *r)
+static enum err apply_shared_key_writes(struct apply *a, struct reader *r, bool is_fifth)
 {
     struct shared_config_apply_ctx w;
     struct shared_config_key_write item;
@@ -109,8 +109,9 @@ static enum err apply_shared_key_writes(struct apply *a, struct reader *r)
     while (shared_config_key_write_next(&list, &item)) {
         count++;
     }
-    if (!reader_ok(r) || !reader_ok(&list) ||
-        (origin != SHARED_CONFIG_BY_SET && origin != SHARED_CONFIG_BY_ROLLBACK)) {
+    const bool is_known = origin == SHARED_CONFIG_BY_SET || origin == SHARED_CONFIG_BY_ROLLBACK ||
+                          (is_fifth && origin == SHARED_CONFIG_BY_NACOS);
+    if (!reader_ok(r) || !reader_ok(&list) || !is_known) {
         return shared_config_reject_malformed(a);
     }
     if (count > SHARED_CONFIG_STEP_KEYS || items.len > SHARED_CONFIG_STEP_BYTES) {
@@ -134,7 +135,7 @@ static enum err restore_prefixes(struct apply *a, struct bytes row)
 /* Restores one row from a backup. This is allowed only in the staging copy of the tables that a
  * restore fills, which is discarded after a rejection. In the live tables the keys and znodes would
  * not match the restored rows. */
-static enum err apply_restore_row_from_backup(struct apply *a, struct reader *r)
+static enum err apply_restore_row_from_backup(struct apply *a, struct reader *r, bool is_fifth)
 {
     uint8_t table = read_u8(r);
     struct bytes key = read_blob(r, reader_left(r));
@@ -145,6 +146,12 @@ static enum err apply_restore_row_from_backup(struct apply *a, struct reader *r)
     if (table == TABLE_RELEASES) {
         return shared_config_release_restore_row(a, key, row);
     }
+    if (!is_fifth && shared_config_row_needs_fifth(key, row)) {
+        return shared_config_reject_malformed(a);
+    }
+    if (shared_config_is_root_row(key, row)) {
+        return table_put(a->txn, TABLE_SHARED, key, row);
+    }
     if (bytes_eq(key, SHARED_CONFIG_PREFIXES_KEY)) {
         return restore_prefixes(a, row);
     }
@@ -154,17 +161,21 @@ static enum err apply_restore_row_from_backup(struct apply *a, struct reader *r)
 
 enum err shared_config_apply(struct apply *a, uint16_t kind, struct bytes body)
 {
-    struct reader r;
-    TRY(apply_body_open(body, &r));
+    struct reader r = reader_of(body);
+    const bool is_fifth = read_u8(&r) == LEVEL_FIFTH &&
+                          (kind == SHARED_CONFIG_CMD_CHANGE || kind == SHARED_CONFIG_CMD_AGAIN);
+    if (!is_fifth) {
+        TRY(apply_body_open(body, &r));
+    }
     switch (kind) {
     case SHARED_CONFIG_CMD_BEGIN:
         return apply_share_prefix(a, &r);
     case SHARED_CONFIG_CMD_END:
         return apply_unshare_prefix(a, &r);
     case SHARED_CONFIG_CMD_CHANGE:
-        return apply_shared_key_writes(a, &r);
+        return apply_shared_key_writes(a, &r, is_fifth);
     case SHARED_CONFIG_CMD_AGAIN:
-        return apply_restore_row_from_backup(a, &r);
+        return apply_restore_row_from_backup(a, &r, is_fifth);
     default:
         return shared_config_release_apply(a, kind, &r);
     }

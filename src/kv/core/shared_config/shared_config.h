@@ -13,8 +13,12 @@
  * treats a write to a key as coming from "world:anyone". A write that the tree rejects changes
  * neither view.
  *
+ * From feature level 5, the keys below nacos/ and PROJECT/nacos/ are documents. They have the
+ * history and the releases without being shared, and get no znodes (ADR 0188).
+ *
  * Rows of TABLE_SHARED; each value begins with version u8 = 1:
  *   "p"                      {prefix blob} ...
+ *   'd' root                 nothing; exists while there are documents below that root
  *   "j"                      join in progress: keep u8 | table u8 | prefix blob | next key blob
  *   "n"                      history header: last version u64 | its log index u64 | floor u64 |
  *                            rows u64 | bytes u64
@@ -96,6 +100,15 @@ bool shared_config_list_has(struct bytes list, struct bytes name);
 ERR_CHECKED enum err shared_config_kv_apply(struct apply *a, uint16_t kind, struct bytes body);
 ERR_CHECKED enum err shared_config_tree_apply(struct apply *a, uint16_t kind, struct bytes body);
 
+/* ---- documents ------------------------------------------------------------------------------- */
+
+#define SHARED_CONFIG_DOCUMENTS "nacos/"
+
+/* Returns the length of the root that `key` begins with, "nacos/" or "PROJECT/nacos/", or 0. */
+size_t shared_config_document_root_len(struct bytes key);
+/* True for ROOT/NAMESPACE/GROUP/DATAID, as opposed to a folder of documents. */
+bool shared_config_names_one_document(struct bytes key);
+
 /* ---- prefixes -------------------------------------------------------------------------------- */
 
 /* True if `prefix` can be shared. It must be a znode path without the leading slash and with a
@@ -169,7 +182,8 @@ enum shared_config_change_source {
     SHARED_CONFIG_BY_SET = 3,
     SHARED_CONFIG_BY_ROLLBACK = 4,
     SHARED_CONFIG_BY_PROMOTE = 5,
-    SHARED_CONFIG_BY_JOIN = 6
+    SHARED_CONFIG_BY_JOIN = 6,
+    SHARED_CONFIG_BY_NACOS = 7 /* needs feature level 5 */
 };
 
 struct shared_config_key_write {
@@ -186,12 +200,12 @@ ERR_CHECKED enum err shared_config_key_write_append(const struct shared_config_k
 bool shared_config_key_write_next(struct reader *list, struct shared_config_key_write *ret_item);
 
 /* Encodes a command that writes all `items` atomically, as one history version. The items must fit
- * within SHARED_CONFIG_STEP_KEYS and SHARED_CONFIG_STEP_BYTES. `origin` is SHARED_CONFIG_BY_SET or
- * SHARED_CONFIG_BY_ROLLBACK.
+ * within SHARED_CONFIG_STEP_KEYS and SHARED_CONFIG_STEP_BYTES. `origin` is SHARED_CONFIG_BY_SET,
+ * SHARED_CONFIG_BY_ROLLBACK or SHARED_CONFIG_BY_NACOS.
  *
  * The result value is the latest version. The command can be rejected with ERR_BAD_INPUT,
- * ERR_TOO_LARGE, ERR_NOT_FOUND (a key is not shared), ERR_CONFLICT (CAS mismatch), or as by
- * shared_config_kv_apply. */
+ * ERR_TOO_LARGE, ERR_NOT_FOUND (a key is neither shared nor a document), ERR_CONFLICT (CAS
+ * mismatch), or as by shared_config_kv_apply. */
 ERR_CHECKED enum err shared_config_key_writes_encode(enum shared_config_change_source origin,
                                                      struct bytes items, struct buf *to);
 

@@ -6,7 +6,8 @@
  *   end, promote, withdraw:  prefix blob
  *   change:                  way u8 | items
  *   item:                    key blob | bits u8 (1 keeps flags, 2 has cas) | cas u64 | value
- *   again (restore):         table u8 | key blob | row */
+ *   again (restore):         table u8 | key blob | row
+ * A change by Nacos, and a row that only level 5 knows, have version 5 and the same fields. */
 #include "shared_config/shared_config_priv.h"
 
 enum {
@@ -139,7 +140,8 @@ enum err shared_config_begin_encode(struct bytes prefix, enum shared_config_conf
 enum err shared_config_key_writes_encode(enum shared_config_change_source origin,
                                          struct bytes items, struct buf *to)
 {
-    struct writer w = apply_body_begin(to);
+    struct writer w = writer_of(to);
+    write_u8(&w, origin == SHARED_CONFIG_BY_NACOS ? LEVEL_FIFTH : APPLY_BODY_VERSION);
     write_u8(&w, (uint8_t)origin);
     write_raw(&w, items);
     return w.err;
@@ -148,7 +150,9 @@ enum err shared_config_key_writes_encode(enum shared_config_change_source origin
 enum err shared_config_restore_row_encode(enum table_id table, struct bytes key, struct bytes row,
                                           struct buf *to)
 {
-    struct writer w = apply_body_begin(to);
+    const bool needs_fifth = table == TABLE_SHARED && shared_config_row_needs_fifth(key, row);
+    struct writer w = writer_of(to);
+    write_u8(&w, needs_fifth ? LEVEL_FIFTH : APPLY_BODY_VERSION);
     write_u8(&w, (uint8_t)table);
     write_blob(&w, key);
     write_raw(&w, row);

@@ -76,7 +76,14 @@ static bool event_decode(struct bytes key, struct bytes row,
     ret_event->before = shared_config_value_read(&r);
     ret_event->after = shared_config_value_read(&r);
     return apply_body_whole(&r) && origin >= SHARED_CONFIG_BY_CONSUL &&
-           origin <= SHARED_CONFIG_BY_JOIN;
+           origin <= SHARED_CONFIG_BY_NACOS;
+}
+
+bool shared_config_row_needs_fifth(struct bytes key, struct bytes row)
+{
+    struct shared_config_history_entry event;
+    return shared_config_is_root_row(key, row) ||
+           (event_decode(key, row, &event) && event.origin == SHARED_CONFIG_BY_NACOS);
 }
 
 /* ---- writing --------------------------------------------------------------------------------- */

@@ -4,6 +4,7 @@
 #define SHARED_CONFIG_SHARED_CONFIG_PRIV_H
 
 #include "apply/undo.h"
+#include "level/level.h"
 #include "shared_config/shared_config.h"
 
 enum {
@@ -55,6 +56,22 @@ struct shared_config_value shared_config_value_read(struct reader *r);
  * is in its failed state. */
 struct reader shared_config_row_reader(struct bytes row);
 enum err shared_config_reject_malformed(struct apply *a);
+
+/* True if only binaries with feature level 5 can restore this row of TABLE_SHARED. */
+bool shared_config_row_needs_fifth(struct bytes key, struct bytes row);
+
+/* ---- documents (shared_config_document.c) ---------------------------------------------------- */
+
+/* Sets `*ret_is_document` if `key` is below a root of documents and the feature level is at least
+ * 5. */
+ERR_CHECKED enum err shared_config_is_document(struct table_txn *txn, struct bytes key,
+                                               bool *ret_is_document);
+/* Call after a key has changed. Adds or removes the row of its root, if the key is a document. */
+ERR_CHECKED enum err shared_config_update_root(struct apply *a, struct bytes key);
+/* Calls `visit` for each document whose key begins with `prefix`, without reading other keys. */
+ERR_CHECKED enum err shared_config_scan_documents(struct table_txn *txn, struct bytes prefix,
+                                                  kv_visit_fn *visit, void *context);
+bool shared_config_is_root_row(struct bytes key, struct bytes row);
 
 /* ---- the command being applied (shared_config_sync.c) -------------------------------------- */
 

@@ -296,8 +296,10 @@ static enum err check_released_keys(struct apply *a,
 {
     struct shared_config_key_write item;
     size_t prefix_len = 0;
+    bool is_document = false;
     TRY(shared_config_prefix_len_of_key(a->txn, release->prefix, &prefix_len));
-    if (prefix_len == 0) {
+    TRY(shared_config_is_document(a->txn, release->prefix, &is_document));
+    if (prefix_len == 0 && !is_document) {
         return apply_refuse_about(a, ERR_NOT_FOUND, "the path is not under a shared prefix",
                                   release->prefix);
     }

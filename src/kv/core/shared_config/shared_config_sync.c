@@ -71,7 +71,11 @@ static enum err apply_and_record_kv_command(struct shared_config_apply_ctx *w, s
     TRY(kv_apply(w->a, kind, body));
     TRY(read_value_copy(w, key, &w->after, &event.after));
     *ret_changed = !shared_config_value_eq(&event.before, &event.after);
-    return *ret_changed ? shared_config_history_add(w->a, &event) : ERR_OK;
+    if (!*ret_changed) {
+        return ERR_OK;
+    }
+    TRY(shared_config_update_root(w->a, key));
+    return shared_config_history_add(w->a, &event);
 }
 
 /* Writes or deletes a key, without changing the enclosing command's result value. `value` may be
@@ -232,14 +236,36 @@ static enum err sync_znode_or_reject(struct shared_config_apply_ctx *w,
 
 /* ---- writing both views ---------------------------------------------------------------------- */
 
-static enum err write_key_and_znode(struct shared_config_apply_ctx *w,
-                                    const struct shared_config_key_and_znode_path *name,
+/* What a write to a key involves besides the key. */
+struct key_treatment {
+    bool has_znode;   /* the key is shared, and `name` is valid */
+    bool has_history; /* the key has a znode or is a document */
+    struct shared_config_key_and_znode_path name;
+};
+
+static enum err find_key_treatment(struct table_txn *txn, struct bytes key,
+                                   struct key_treatment *ret_treatment)
+{
+    size_t prefix_len = 0;
+    if (table_may_have_rows(txn, TABLE_SHARED)) {
+        TRY(shared_config_prefix_len_of_key(txn, key, &prefix_len));
+    }
+    ret_treatment->has_znode =
+        prefix_len > 0 && shared_config_name_from_key(key, &ret_treatment->name);
+    ret_treatment->has_history = ret_treatment->has_znode;
+    return ret_treatment->has_znode
+               ? ERR_OK
+               : shared_config_is_document(txn, key, &ret_treatment->has_history);
+}
+
+static enum err write_key_and_znode(struct shared_config_apply_ctx *w, struct bytes key,
+                                    const struct key_treatment *treatment,
                                     const struct shared_config_value *value)
 {
     bool changed = false;
-    TRY(put_or_delete_key(w, shared_config_key(name), value, &changed));
-    if (changed || value->exists) {
-        return sync_znode_or_reject(w, name);
+    TRY(put_or_delete_key(w, key, value, &changed));
+    if (treatment->has_znode && (changed || value->exists)) {
+        return sync_znode_or_reject(w, &treatment->name);
     }
     return ERR_OK;
 }
@@ -247,17 +273,15 @@ static enum err write_key_and_znode(struct shared_config_apply_ctx *w,
 static enum err apply_key_write(struct shared_config_apply_ctx *w,
                                 struct shared_config_key_write *item)
 {
-    struct shared_config_key_and_znode_path name;
+    struct key_treatment treatment;
     struct shared_config_value now;
     uint64_t index = 0;
-    size_t prefix_len = 0;
-    if (!shared_config_name_from_key(item->key, &name)) {
-        return apply_refuse_about(w->a, ERR_BAD_INPUT, "the name is not valid for a znode",
-                                  item->key);
-    }
-    TRY(shared_config_prefix_len_of_key(w->a->txn, item->key, &prefix_len));
-    if (prefix_len == 0) {
-        return apply_refuse_about(w->a, ERR_NOT_FOUND, "the key is not shared", item->key);
+    TRY(find_key_treatment(w->a->txn, item->key, &treatment));
+    if (!treatment.has_history) {
+        return shared_config_name_from_key(item->key, &treatment.name)
+                   ? apply_refuse_about(w->a, ERR_NOT_FOUND, "the key is not shared", item->key)
+                   : apply_refuse_about(w->a, ERR_BAD_INPUT, "the name is not valid for a znode",
+                                        item->key);
     }
     TRY(shared_config_value_get(w->a->txn, item->key, &now, &index));
     if (item->has_cas && item->cas != index) {
@@ -265,7 +289,7 @@ static enum err apply_key_write(struct shared_config_apply_ctx *w,
                                   item->key);
     }
     item->value.flags = item->keeps_flags ? now.flags : item->value.flags;
-    return write_key_and_znode(w, &name, &item->value);
+    return write_key_and_znode(w, item->key, &treatment, &item->value);
 }
 
 enum err shared_config_apply_key_writes(struct shared_config_apply_ctx *w, struct bytes items)
@@ -287,7 +311,7 @@ enum err shared_config_apply_key_writes(struct shared_config_apply_ctx *w, struc
 
 /* ---- KV commands ----------------------------------------------------------------------------- */
 
-/* The shared keys of a subtree that one step removes. */
+/* The shared keys and documents of a subtree that one step removes. */
 struct deletion_batch {
     struct table_allowance left;
     bool more;
@@ -322,6 +346,9 @@ static enum err collect_keys_to_delete(struct table_txn *txn, struct bytes subtr
                 kv_scan(txn, prefix.len > subtree.len ? prefix : subtree, add_key_to_batch, batch);
         }
     }
+    if (err == ERR_OK) {
+        err = shared_config_scan_documents(txn, subtree, add_key_to_batch, batch);
+    }
     return err == ERR_CANCELED ? ERR_OK : err;
 }
 
@@ -335,13 +362,14 @@ static enum err delete_collected_keys_and_znodes(struct shared_config_apply_ctx 
     uint32_t left = batch->more ? KV_AT_ONCE : SHARED_CONFIG_STEP_KEYS;
     const struct shared_config_value none = {0};
     while (w->a->result->err == ERR_OK && keys.len > 0 && left > 0) {
-        struct shared_config_key_and_znode_path name;
+        struct key_treatment treatment;
         left--;
         size_t len = get_u16(keys.data + keys.len - sizeof(uint16_t));
         keys.len -= len + sizeof(uint16_t);
         struct bytes key = bytes_of(keys.data + keys.len, len);
-        if (shared_config_name_from_key(key, &name)) {
-            TRY(write_key_and_znode(w, &name, &none));
+        TRY(find_key_treatment(w->a->txn, key, &treatment));
+        if (treatment.has_history) {
+            TRY(write_key_and_znode(w, key, &treatment, &none));
         } else {
             buf_clear(&w->body);
             TRY(kv_delete_encode(&(struct kv_delete){.key = key}, &w->body));
@@ -351,7 +379,7 @@ static enum err delete_collected_keys_and_znodes(struct shared_config_apply_ctx 
     return ERR_OK;
 }
 
-/* Deletes a KV subtree that may contain shared keys. The keys that are not shared are deleted in
+/* Deletes a KV subtree that may contain shared keys and documents. The other keys are deleted in
  * the last step. */
 static enum err remove_subtree(struct apply *a, struct bytes subtree, uint16_t kind,
                                struct bytes body)
@@ -380,19 +408,19 @@ static enum err remove_subtree(struct apply *a, struct bytes subtree, uint16_t k
 
 enum err shared_config_kv_apply(struct apply *a, uint16_t kind, struct bytes body)
 {
-    struct shared_config_key_and_znode_path name;
+    struct key_treatment treatment;
     struct shared_config_apply_ctx w;
     struct bytes key;
-    size_t prefix_len = 0;
     bool changed = false;
-    if (!table_may_have_rows(a->txn, TABLE_SHARED) || !kv_command_key(body, &key)) {
+    if (!kv_command_key(body, &key)) {
         return kv_apply(a, kind, body);
     }
     if (kind == KV_CMD_DELETE_TREE || kind == KV_CMD_REMOVE_TREE) {
-        return remove_subtree(a, key, kind, body);
+        return table_may_have_rows(a->txn, TABLE_SHARED) ? remove_subtree(a, key, kind, body)
+                                                         : kv_apply(a, kind, body);
     }
-    TRY(shared_config_prefix_len_of_key(a->txn, key, &prefix_len));
-    if (prefix_len == 0 || !shared_config_name_from_key(key, &name)) {
+    TRY(find_key_treatment(a->txn, key, &treatment));
+    if (!treatment.has_history) {
         return kv_apply(a, kind, body);
     }
     shared_config_update_begin(&w, a, SHARED_CONFIG_BY_CONSUL);
@@ -400,8 +428,8 @@ enum err shared_config_kv_apply(struct apply *a, uint16_t kind, struct bytes bod
     enum err err = apply_and_record_kv_command(&w, key, kind, body, &changed);
     /* sync even an unchanged key: a join may not have reached it yet */
     bool is_put = kind == KV_CMD_PUT && a->result->value != 0;
-    if (err == ERR_OK && (changed || is_put)) {
-        err = sync_znode_or_reject(&w, &name);
+    if (err == ERR_OK && treatment.has_znode && (changed || is_put)) {
+        err = sync_znode_or_reject(&w, &treatment.name);
     }
     return shared_config_update_end(&w, err);
 }

@@ -4,6 +4,8 @@
  *   GET config/diff/PREFIX?from=V&to=V    differences between versions; default: the last change
  *   PUT config/rollback/PREFIX?version=V  restores version V; default: undoes the last change
  *
+ * The key of a document selects only that document, and not those with longer names.
+ *
  * A rollback is a single change. If it affects more keys than fit in one step, it performs one step
  * and reports how many keys are left. Repeating the request with the same version continues the
  * rollback. */
@@ -28,11 +30,15 @@ struct prefix_history {
     struct shared_config_history_entry *events;
     size_t count;
     size_t capacity;
+    size_t key_len_max;
 };
 
 static enum err append_event(void *context, const struct shared_config_history_entry *event)
 {
     struct prefix_history *past = context;
+    if (event->key.len > past->key_len_max) {
+        return ERR_OK;
+    }
     if (past->count == past->capacity) { /* growth is safe because the history's size is bounded */
         past->capacity = past->capacity * 2 + 64;
         past->events = mem_resize(past->events, past->capacity * sizeof(*past->events));
@@ -46,7 +52,8 @@ static enum err append_event(void *context, const struct shared_config_history_e
 static enum err read_prefix_history(struct table_txn *txn, struct bytes prefix,
                                     struct prefix_history *ret_past)
 {
-    *ret_past = (struct prefix_history){.events = NULL};
+    *ret_past = (struct prefix_history){
+        .key_len_max = shared_config_names_one_document(prefix) ? prefix.len : KV_KEY_MAX};
     TRY(shared_config_history_get(txn, &ret_past->history));
     return shared_config_each_event(txn, prefix, append_event, ret_past);
 }
@@ -60,7 +67,8 @@ static void write_history_version_json(struct json_out *out,
     static const char *const ways[] = {
         [SHARED_CONFIG_BY_CONSUL] = "consul",   [SHARED_CONFIG_BY_ZOOKEEPER] = "zookeeper",
         [SHARED_CONFIG_BY_SET] = "set",         [SHARED_CONFIG_BY_ROLLBACK] = "rollback",
-        [SHARED_CONFIG_BY_PROMOTE] = "promote", [SHARED_CONFIG_BY_JOIN] = "share"};
+        [SHARED_CONFIG_BY_PROMOTE] = "promote", [SHARED_CONFIG_BY_JOIN] = "share",
+        [SHARED_CONFIG_BY_NACOS] = "nacos"};
     char time[25];
     text_utc(clk_meta_date(events->time_ms), time);
     json_out_object(out);

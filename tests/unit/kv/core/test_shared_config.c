@@ -1,5 +1,6 @@
 /* Tests of core/shared_config: keys and znodes under a shared prefix are one, whoever writes. */
 #include "gc/gc.h"
+#include "level/level.h"
 #include "rnd/rnd.h"
 #include "shared_config/shared_config.h"
 #include "tree_test.h"
@@ -678,6 +679,68 @@ static void the_views_never_differ(void **state)
     }
 }
 
+/* ---- documents ------------------------------------------------------------------------------- */
+
+static struct world *world_with_documents(void **state)
+{
+    struct world *w = *state;
+    OK(level_raise_encode(LEVEL_FIFTH, &w->body));
+    OK(world_run(w, SETTING_CMD_PUT));
+    return w;
+}
+
+static void documents_have_no_history_before_level_5(void **state)
+{
+    struct world *w = *state;
+    OK(put_key(w, "nacos/n/g/a", "1"));
+    assert_int_equal(CHANGE(w, "nacos/n/g/a", "2"), ERR_NOT_FOUND);
+    assert_int_equal(RELEASE(w, "nacos/n/", "canary", "nacos/n/g/a", "2"), ERR_NOT_FOUND);
+    assert_false(table_may_have_rows(&w->txn, TABLE_SHARED));
+}
+
+static void documents_have_a_history_and_no_znodes(void **state)
+{
+    struct world *w = world_with_documents(state);
+    struct tree_node node;
+    OK(put_key(w, "nacos/n/g/a", "1"));
+    OK(CHANGE(w, "shop/nacos/n/g/a//b", "2"));
+    OK(put_key(w, "a/b/nacos/n/g/a", "too deep"));
+    OK(put_key(w, "nacos", "no folder"));
+    OK(delete_key(w, "nacos/n/g/a"));
+    assert_history(w, "1/1 nacos/n/g/a ->1; 2/3 shop/nacos/n/g/a//b ->2; 3/1 nacos/n/g/a 1>-; ");
+    assert_int_equal(tree_get(&w->txn, str("/nacos"), &node), ERR_NOT_FOUND);
+    assert_true(shared_config_names_one_document(str("shop/nacos/n/g/a")));
+    assert_false(shared_config_names_one_document(str("shop/nacos/n/g/")));
+    assert_false(shared_config_names_one_document(str("shop/nacos/n/g")));
+}
+
+static void a_recursive_delete_records_the_documents_that_it_covers(void **state)
+{
+    struct world *w = world_with_documents(state);
+    struct bytes row;
+    OK(CHANGE(w, "shop/nacos/n/g/a", "1", "shop/nacos/m/g/b", "2", "shed/nacos/n/g/c", "3"));
+    OK(put_key(w, "shop/other", "4"));
+    OK(remove_tree(w, "shop/nacos/m"));
+    OK(remove_tree(w, "sho"));
+    assert_key(w, "shop/other", NULL);
+    assert_int_equal(table_get(&w->txn, TABLE_SHARED, str("dshop/nacos/"), &row), ERR_NOT_FOUND);
+    OK(remove_tree(w, ""));
+    assert_history(w, "1/3 shed/nacos/n/g/c ->3; 1/3 shop/nacos/m/g/b ->2; "
+                      "1/3 shop/nacos/n/g/a ->1; 2/1 shop/nacos/m/g/b 2>-; "
+                      "3/1 shop/nacos/n/g/a 1>-; 4/1 shed/nacos/n/g/c 3>-; ");
+}
+
+static void a_shared_document_is_recorded_once(void **state)
+{
+    struct world *w = world_with_documents(state);
+    OK(share_prefix(w, "c/", SHARED_CONFIG_KEEP_NEWER));
+    OK(put_key(w, "c/nacos/n/g/a", "1"));
+    assert_children(w, "/c", "nacos");
+    OK(remove_tree(w, "c/"));
+    assert_children(w, "/c", "");
+    assert_history(w, "1/1 c/nacos/n/g/a ->1; 2/1 c/nacos/n/g/a 1>-; ");
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -702,6 +765,10 @@ int main(void)
         WORLD_TEST(a_key_that_was_released_long_ago_keeps_its_number),
         WORLD_TEST(a_promotion_is_one_change_for_all),
         WORLD_TEST(releases_are_validated_and_limited),
+        WORLD_TEST(documents_have_no_history_before_level_5),
+        WORLD_TEST(documents_have_a_history_and_no_znodes),
+        WORLD_TEST(a_recursive_delete_records_the_documents_that_it_covers),
+        WORLD_TEST(a_shared_document_is_recorded_once),
         cmocka_unit_test(the_views_never_differ),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
