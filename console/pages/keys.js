@@ -8,7 +8,7 @@ import { badge, card, command, empty, facts, heading, link, show } from '../lib/
 import { write, writeAll, writeAny } from '../lib/permissions.js';
 import { filterField, table } from '../lib/table.js';
 import { history, releases } from './keys_history.js';
-import { folderHref, folderOf, inPath, keyHref, nameOf, ofText, ofUrl, textOf } from './keys_names.js';
+import { documentOf, folderHref, folderOf, inPath, keyHref, nameOf, ofText, ofUrl, textOf } from './keys_names.js';
 import { watchTimeline } from './overview_changes.js';
 import { changedMeanwhile, curl, download, fromBase64, pager, payload, valueOf, withValue } from './stores.js';
 import { valueEditor } from './stores_editor.js';
@@ -123,6 +123,11 @@ function lastWrite(timeline, key) {
   return row && [clock(row.time), row.who && [' · ', t`by ${row.who}`]];
 }
 
+function documentFacts(key) {
+  const { project, namespace, group, dataId } = documentOf(key) ?? {};
+  return dataId ? [project && [t`Project`, nameOf(project)], [t`Nacos namespace`, nameOf(namespace)], [t`Nacos group`, nameOf(group)], [t`Data ID`, nameOf(dataId)]] : [];
+}
+
 function keyView(page, source, key, session, timeline) {
   const row = source.data;
   const name = nameOf(key);
@@ -135,6 +140,7 @@ function keyView(page, source, key, session, timeline) {
     missing || show(source, () => [
       card({ title: t`Value`, actions: h('button.small', { type: 'button', onclick: () => download(row.value, name) }, t`Download`) }, payload(row.value)),
       card(t`Details`, facts([
+        ...documentFacts(key),
         [t`Size`, bytes(row.size)], [t`Flags`, row.flags], [t`Modify index`, row.modify_index], [t`Create index`, row.create_index],
         [t`Lock index`, row.lock_index], [t`Last recorded write`, lastWrite(timeline, key)],
         row.session && [t`Locked by session`, [h('code', row.session), h('p', holder(session))]],
@@ -160,9 +166,9 @@ export default function (page) {
   const session = page.watch(() => one.data?.session && `/v1/session/info/${one.data.session}?stale`);
   const timeline = watchTimeline(page, () => key() !== '' && 24);
   const config = page.watch('/v1/flotilla/config', LIVE);
-  const past = history(page, config, () => !key() && folder());
+  const past = history(page, config, folder, key);
   const here = () => (list.data?.folder === folder() ? list : { error: list.error });
   return () => (key()
-    ? [keyView(page, one, key(), session, timeline), releases(config, key())]
+    ? [keyView(page, one, key(), session, timeline), releases(config, key()), past()]
     : [folderView(page, here(), folder()), releases(config, folder()), past()]);
 }

@@ -1,4 +1,4 @@
-/* Shared configuration in the page of keys: what was changed in a folder, and going back. */
+/* The history and rollback of shared keys and Nacos documents, in the page of keys. */
 import { act, dialogButton, tell } from '../lib/action.js';
 import { get, path, put } from '../lib/api.js';
 import { h } from '../lib/dom.js';
@@ -7,7 +7,7 @@ import { t } from '../lib/i18n.js';
 import { ago, card, empty, notice, show, tags } from '../lib/parts.js';
 import { writeAll } from '../lib/permissions.js';
 import { table } from '../lib/table.js';
-import { folderHref, nameOf, ofText, textOf } from './keys_names.js';
+import { documentOf, folderHref, folderOf, holdsDocuments, nameOf, ofText, textOf } from './keys_names.js';
 import { encode, fromBase64, payload } from './stores.js';
 
 const VERSIONS = 50;
@@ -29,7 +29,7 @@ function difference(page, prefix, { changes, count: total }, columns) {
   return [table(page, {
     label: 'differences', id: 'differences', rows: changes.slice(0, KEYS_SHOWN), key: row => row.key, empty: empty(t`No differences.`),
     columns: [
-      { name: 'Key', cell: row => h('span.name', row.key.slice(prefix.length)) },
+      { name: 'Key', cell: row => h('span.name', row.key.slice(folderOf(prefix).length)) },
       ...Object.entries(columns).map(([side, title]) => ({ name: side, title, cell: row => value(row[side]) })),
     ],
   }), total > KEYS_SHOWN && h('p.muted.small', t`${count(total - KEYS_SHOWN)} more not shown. Run "flotilla config diff" to see all changes.`)];
@@ -55,11 +55,11 @@ async function askToGoBack(page, prefix, version) {
 
 function versions(page, prefix, { versions: rows, oldest }) {
   const names = ({ changes, count: total }) =>
-    tags([...changes.slice(0, 3).map(({ key, what }) => `${key.slice(prefix.length)} ${what}`), ...(total > 3 ? [t`and ${count(total - 3)} more`] : [])]);
+    tags([...changes.slice(0, 3).map(({ key, what }) => `${key.slice(folderOf(prefix).length)} ${what}`), ...(total > 3 ? [t`and ${count(total - 3)} more`] : [])]);
   const back = ({ version }) => version > oldest && dialogButton(t`Roll back`,
     { needs: writeAll('key', prefix), name: t`Roll back to before version ${version}`, onclick: () => askToGoBack(page, prefix, version - 1) }, 'small');
   return table(page, {
-    label: 'versions', id: 'versions', rows, key: row => row.version, size: 10, empty: empty(t`No changes recorded for this folder.`, words(['config', 'history'], prefix)),
+    label: 'versions', id: 'versions', rows, key: row => row.version, size: 10, empty: empty(t`No changes are recorded here.`, words(['config', 'history'], prefix)),
     columns: [
       { name: 'Version', cell: ({ version }) => h('a', { href: page.hrefWith({ version }), 'aria-label': t`Version ${version}` }, version) },
       { name: 'Time', cell: row => ago(row.time) },
@@ -70,10 +70,12 @@ function versions(page, prefix, { versions: rows, oldest }) {
   });
 }
 
-/* Of folders only: the API takes all keys that begin so, and of a key that would be its neighbours, too. Returns its view. */
-export function history(page, config, folder) {
+/* Returns the view of the history of key(), or else of folder(). Only a document has one of its own: for another key, the API would
+ * include the keys with longer names. */
+export function history(page, config, folder, key) {
   const shares = () => config.data?.shares.map(({ prefix }) => ofText(prefix)) ?? [];
-  const prefix = () => folder() && shares().some(share => folder().startsWith(share)) && textOf(folder());
+  const hasHistory = () => (key() ? documentOf(key()) : holdsDocuments(folder()) || shares().some(share => folder().startsWith(share)));
+  const prefix = () => hasHistory() && textOf(key() || folder());
   const version = () => parseInt(page.query('version'));
   const list = page.watch(() => prefix() && path`/v1/flotilla/config/history/${prefix()}?limit=${VERSIONS}`, { topics: ['keys'] });
   const diff = page.watch(() => prefix() && version() > 0 && path`/v1/flotilla/config/diff/${prefix()}?from=${version() - 1}&to=${version()}`);
@@ -86,7 +88,7 @@ export function history(page, config, folder) {
       ];
     }
     const below = shares().filter(share => share.startsWith(folder()));
-    return below.length > 0 && h('p.muted', t`Folders that are shared with ZooKeeper and keep a history: `,
+    return !key() && below.length > 0 && h('p.muted', t`Folders that are shared with ZooKeeper and keep a history: `,
       below.map((share, i) => [i > 0 && ', ', h('a', { href: folderHref(share) }, nameOf(share))]));
   };
 }

@@ -27,6 +27,15 @@ export function nameOf(key) {
 /* As one part of a path, since a browser would resolve a/../b. */
 export const inPath = key => key.replaceAll('/', '%2F');
 
+/* Nacos's documents are [PROJECT/]nacos/NAMESPACE/GROUP/DATAID. These folders and keys have a history. */
+export const holdsDocuments = folder => /^([^/]*\/)?nacos\//.test(folder);
+
+/* Returns the names by which Nacos clients read a key, or null. */
+export function documentOf(key) {
+  const [, project, namespace, group, dataId] = /^(?:([^/]*)\/)??nacos\/([^/]*)\/([^/]*)\/(.*[^/])$/.exec(key) ?? [];
+  return dataId ? { project, namespace, group, dataId } : null;
+}
+
 export const folderOf = key => key.slice(0, key.lastIndexOf('/') + 1);
 export const folderHref = prefix => href('keys', '', { prefix });
 export const keyHref = key => href('keys', '', { key });

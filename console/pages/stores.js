@@ -10,6 +10,7 @@ await styles('pages/stores.css');
 const TEXT_SHOWN = 16_384; /* bytes */
 const HEX_SHOWN = 256;
 const IN_COMMAND = 2000;
+const CARRIAGE_RETURN = 13;
 
 export const encode = text => new TextEncoder().encode(text);
 export const fromBase64 = text => Uint8Array.from(atob(text), char => char.charCodeAt(0));
@@ -54,10 +55,11 @@ export function download(bytes, name) {
   setTimeout(() => URL.revokeObjectURL(href), 10_000);
 }
 
-/* Returns a value as text for a text area, or null. A text area would drop carriage returns. */
+/* Returns a value as text for a text area, or null. A text area drops carriage returns, which can be restored only if every line has one. */
 export function plainText(bytes) {
   const text = readable(bytes);
-  return text?.includes('\r') ? null : text;
+  if (!text?.includes('\r')) return text;
+  return /[\r\n]/.test(text.replaceAll('\r\n', '')) ? null : text.replaceAll('\r', '');
 }
 
 /* The fields of an action that writes a value. A value that is not plain text is edited as base64. */
@@ -66,26 +68,27 @@ export function valueFields(label, bytes = new Uint8Array()) {
   return [
     { name: 'value', label, type: 'textarea', rows: 8, value: text ?? toBase64(bytes) },
     { name: 'base64', label: t`Base64-encoded`, type: 'checkbox', value: text === null },
+    ...(text !== null && bytes.includes(CARRIAGE_RETURN) ? [{ name: 'crlf', label: t`Windows line endings (CRLF)`, type: 'checkbox', value: true }] : []),
   ];
 }
 
-export function valueOf({ value, base64 }) {
+export function valueOf({ value, base64, crlf }) {
   try {
-    return base64 ? fromBase64(value) : encode(value);
+    return base64 ? fromBase64(value) : encode(crlf ? value.replaceAll('\n', '\r\n') : value);
   } catch {
     throw new Refusal(400, 'bad_input', t`Nothing was written: the value is not valid Base64. Correct the value, or clear the Base64-encoded checkbox.`);
   }
 }
 
 /* A command that reads the value from its standard input. */
-function fed({ value, base64 }, line) {
-  if (value.length > IN_COMMAND) return `${line} < FILE`;
+function fed({ value, base64, crlf }, line) {
+  if (crlf || value.length > IN_COMMAND) return `${line} < FILE`;
   return `printf %s ${quote(value)} | ${base64 ? 'base64 -d | ' : ''}${line}`;
 }
 
 /* One that ends in the value of valueFields. */
 export function withValue(head, name, values) {
-  const isWord = !values.base64 && values.value.length <= IN_COMMAND && !/^(@|-$)/.test(values.value);
+  const isWord = !values.base64 && !values.crlf && values.value.length <= IN_COMMAND && !/^(@|-$)/.test(values.value);
   return isWord ? words(head, name, values.value) : fed(values, commandLine(words(head, name, '-')));
 }
 

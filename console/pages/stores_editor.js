@@ -27,10 +27,10 @@ function syntaxNote(name, text, wasJson) {
 /* Returns the parts of an action that writes a value. stored() returns the bytes that saving would replace, and is omitted for
  * a new item. `more` are fields before the value; the field "name" is used if `name` is null. */
 export function valueEditor(label, name, stored, more = []) {
-  const [value, base64] = valueFields(label, stored?.());
+  const [value, ...options] = valueFields(label, stored?.());
   let base = {};
   return {
-    wide: true, fields: [...more, { ...value, rows: 16 }, base64],
+    wide: true, fields: [...more, { ...value, rows: 16 }, ...options],
     preview(values) {
       if (stored && base.bytes !== stored()) {
         const text = plainText(stored());

@@ -3,7 +3,7 @@
 import base64
 from urllib.parse import quote
 
-from console_rig import MARKUP
+from console_rig import MARKUP, Tab, World
 from rig import check
 
 VIEWS = {"/ui/keys?prefix=depot/": "limits", "/ui/keys?key=depot/limits": "Modify index", "/ui/keys?prefix=tariffs/": "rate changed"}
@@ -149,6 +149,24 @@ def shared_keys_have_a_history_and_go_back(world, tab):
     check(held(world, "tariffs/night/rate") == (b"good", 0), held(world, "tariffs/night/rate"))
 
 
+def a_nacos_document_is_edited_with_its_line_endings_and_rolled_back_alone(world: World, tab: Tab) -> None:
+    key = "nacos/public/DEFAULT_GROUP/orders"
+    put(world, key, b"pool: 1\r\nname: a\r\n", "?flags=3")
+    tab.open(f"/ui/keys?key={key}")
+    tab.see("Nacos group", "DEFAULT_GROUP")
+    tab.click("Edit")
+    tab.fill("Value", "pool: 2\nname: a\n")
+    tab.confirm()
+    version = tab.see_row("versions", "orders changed")[0]
+    check(held(world, key) == (b"pool: 2\r\nname: a\r\n", 3), held(world, key))
+    put(world, f"{key}-dev.yml", "stays")
+    tab.click(f"Roll back to before version {version}")
+    tab.see("1 key will change", within="dialog")
+    tab.confirm()
+    tab.see_row("versions", "via rollback")
+    check([held(world, name) for name in (key, f"{key}-dev.yml")] == [(b"pool: 1\r\nname: a\r\n", 3), (b"stays", 0)], held(world, key))
+
+
 def a_reader_of_keys_sees_why_it_cannot_write(world, tab):
     tab.use_token(world.token('key_prefix "depot/" { policy = "read" }'))
     tab.open("/ui/keys")
@@ -159,5 +177,6 @@ def a_reader_of_keys_sees_why_it_cannot_write(world, tab):
 
 
 CASES = [folders_are_walked_by_keyboard_a_page_at_a_time, an_edit_keeps_what_is_typed_and_overwrites_nothing, odd_keys_are_each_their_own,
-         the_editor_checks_the_syntax_and_shows_the_changes, keys_are_created_and_a_folder_is_deleted_after_confirmation, shared_keys_have_a_history_and_go_back]
+         the_editor_checks_the_syntax_and_shows_the_changes, keys_are_created_and_a_folder_is_deleted_after_confirmation, shared_keys_have_a_history_and_go_back,
+         a_nacos_document_is_edited_with_its_line_endings_and_rolled_back_alone]
 WITH_TOKENS = [a_reader_of_keys_sees_why_it_cannot_write]
