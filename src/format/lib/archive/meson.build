@@ -1,2 +1,2 @@
-lib_sources += files('archive.c', 'tar.c', 'tar_reader.c')
+lib_sources += files('archive.c', 'tar.c', 'tar_reader.c', 'zip_reader.c')
 lib_deps += dependency('zlib')
