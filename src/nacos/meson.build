@@ -2,6 +2,9 @@
 modules = [
   'core/nacos_instance',
   'proto/nacos_envelope',
+  'lib/nacos_document',
+  'lib/nacos_export',
   'serve/nacos',
+  'cli/nacos_cli',
   'server/nacos_server',
 ]

@@ -2,6 +2,8 @@ serve_sources += files(
   'nacos.c',
   'nacos_call.c',
   'nacos_config.c',
+  'nacos_config_http.c',
+  'nacos_config_listen.c',
   'nacos_connection.c',
   'nacos_login.c',
   'nacos_naming.c',

@@ -1,25 +1,372 @@
-/* Lists the handlers of Nacos's configuration service. */
-#include "nacos/nacos_priv.h"
+/* Reads, publishes and removes Nacos's configuration documents, over gRPC and HTTP.
+ *
+ * Source: ConfigQueryRequestHandler, ConfigOperationService and ConfigController in Nacos. */
+#include "access/access_isolation.h"
+#include "bytes/buf_local.h"
+#include "catalog/instance_access.h"
+#include "config_release/config_release.h"
+#include "mem/mem.h"
+#include "nacos/nacos_config_priv.h"
+#include "web/web_write.h"
+#include "web_instances/web_instances.h"
 
-const struct nacos_handlers NACOS_CONFIG_HANDLERS = {NULL, 0};
+#define EMPTY_MD5 "d41d8cd98f00b204e9800998ecf8427e"
+#define NO_BETA                                                                                    \
+    "beta and tag releases are not supported; use flotilla config release to give some instances " \
+    "another value"
 
-struct nacos_config {
-    struct nacos *nacos;
+/* ---- documents ------------------------------------------------------------------------------- */
+
+struct bytes nacos_config_project(const struct nacos_call *call)
+{
+    const struct access_holder *who = web_calling_service(call->ask.http);
+    return access_is_isolated(who) ? who->member->project : bytes_of(NULL, 0);
+}
+
+enum err nacos_config_resolve(const struct nacos_call *call, struct nacos_wanted *wanted,
+                              struct err_note *note)
+{
+    struct buf *key = &call->nacos->config->key;
+    buf_clear(key);
+    TRY(nacos_document_key(nacos_config_project(call), &wanted->name, key, note));
+    wanted->key = bytes_of(arena_dup(call->ask.http->arena, buf_bytes(key)), key->len);
+    return wanted->key.data != NULL ? ERR_OK
+                                    : err_note_set(note, ERR_FULL, "the request is too large");
+}
+
+struct release_reader {
+    const struct nacos_call *call;
+    char ip[NET_IP_TEXT_MAX];
+    char node[CONFIG_RELEASE_NODE_MAX];
 };
+
+static struct bytes address_of_reader(void *context)
+{
+    struct release_reader *reader = context;
+    const struct net_addr peer = http_request_peer(reader->call->ask.http);
+    return config_release_reader(reader->call->nacos->web.node,
+                                 peer.len > 0 ? net_ip_format(&peer, reader->ip) : "",
+                                 reader->node);
+}
+
+enum err nacos_config_get(const struct nacos_call *call, struct table_txn *txn, struct bytes key,
+                          struct nacos_document *ret_document)
+{
+    struct nacos_config *config = call->nacos->config;
+    struct release_reader reader = {.call = call};
+    const struct shared_config_ask query = {key, false, address_of_reader, &reader};
+    struct shared_config_view view;
+    struct kv_record record;
+    const enum err err = kv_get(txn, key, &record);
+    if (err != ERR_OK) {
+        *ret_document = (struct nacos_document){.digest.is_text = true};
+        return err_ignore(err, ERR_NOT_FOUND);
+    }
+    TRY(shared_config_view_get(txn, &query, &view));
+    shared_config_view_key(&view, key, &record);
+    /* After a restore, a released value and the stored one have the same index. */
+    const uint64_t hash = hash_bytes(config->seed, key) + view.count;
+    struct nacos_cached_digest *cached = &config->digests[hash % NACOS_DIGEST_SLOTS];
+    if (cached->key_hash != hash || cached->modify_index != record.modify_index) {
+        struct nacos_digest digest = {.is_text = nacos_document_is_text(record.value)};
+        TRY(nacos_document_md5(record.value, digest.md5));
+        *cached = (struct nacos_cached_digest){hash, record.modify_index, digest};
+    }
+    *ret_document = (struct nacos_document){true, record, cached->digest};
+    return ERR_OK;
+}
+
+bool nacos_config_differs(const struct nacos_document *document, struct bytes md5, bool is_local)
+{
+    /* The SDKs disagree on the MD5 of a missing or empty document, and would reread it forever. */
+    const bool has_nothing = md5.len == 0 || bytes_eq_str(md5, EMPTY_MD5);
+    if (has_nothing) {
+        return document->record.value.len > 0;
+    }
+    return !is_local && !bytes_eq_nocase(md5, bytes_of_str(document->digest.md5));
+}
+
+/* Returns a field of a gRPC publish's additionMap, or else a parameter, or else a header. The
+ * result is valid until the handler returns. */
+static struct bytes get_option(const struct nacos_call *call, const char *name)
+{
+    struct bytes value =
+        json_in_text(json_object_get(json_object_get(call->json, "additionMap"), name));
+    value = value.len > 0 ? value : nacos_param(call, name);
+    return value.len > 0 ? value : nacos_header(call, name);
+}
+
+/* Finds the document that a call names, and checks the caller's permission. Returns false after
+ * ending the call. */
+static bool admit_document(struct nacos_call *call, enum access_level need,
+                           struct nacos_wanted *ret_wanted)
+{
+    struct err_note note = {{0}};
+    *ret_wanted =
+        (struct nacos_wanted){.name = {nacos_param(call, "tenant"), nacos_param(call, "group"),
+                                       nacos_param(call, "dataId")}};
+    if (get_option(call, "tag").len > 0 || get_option(call, "betaIps").len > 0 ||
+        get_option(call, "grayName").len > 0 || bytes_eq_str(nacos_param(call, "beta"), "true")) {
+        nacos_fail(call, NACOS_NOT_IMPLEMENTED, NO_BETA);
+        return false;
+    }
+    if (nacos_config_resolve(call, ret_wanted, &note) != ERR_OK) {
+        nacos_fail(call, NACOS_INVALID_PARAM, "%s", note.text);
+        return false;
+    }
+    return !web_refuse_access(&call->ask, ACCESS_KEY, need, ret_wanted->key);
+}
+
+/* ---- queries --------------------------------------------------------------------------------- */
+
+/* Allocated by web_op_new. */
+struct document_query {
+    struct web_read read;
+    struct nacos_wanted wanted;
+};
+
+static void send_document(struct nacos_call *call, struct bytes key,
+                          const struct nacos_document *document)
+{
+    const char *type = nacos_document_type(key, document->record.flags);
+    if (!call->is_grpc) {
+        const struct http_field fields[] = {
+            {BYTES_LITERAL("Content-MD5"), bytes_of_str(document->digest.md5)},
+            {BYTES_LITERAL("Config-Type"), bytes_of_str(type)},
+            {BYTES_LITERAL("Cache-Control"), BYTES_LITERAL("no-cache,no-store")}};
+        http_respond(call->ask.http, &(struct http_answer){
+                                         .status = 200,
+                                         .content_type = BYTES_LITERAL("text/plain;charset=UTF-8"),
+                                         .fields = fields,
+                                         .field_count = COUNT_OF(fields),
+                                         .body = document->record.value});
+        return;
+    }
+    struct json_out out;
+    nacos_response_begin(call, &out);
+    json_out_field_bytes(&out, "content", document->record.value);
+    json_out_field_str(&out, "contentType", type);
+    json_out_field_str(&out, "md5", document->digest.md5);
+    json_out_field_str(&out, "encryptedDataKey", "");
+    nacos_response_send(call, &out);
+}
+
+static void respond_to_query(struct web_read *read, const struct node_snapshot *snapshot,
+                             uint64_t index)
+{
+    const struct nacos_wanted *wanted = &CONTAINER_OF(read, struct document_query, read)->wanted;
+    struct nacos_call *call = nacos_call_of(read->op.request);
+    const bool is_local = read->consistency == NODE_STALE;
+    struct nacos_document document;
+    enum err err = nacos_config_get(call, snapshot->txn, wanted->key, &document);
+    (void)index;
+    /* A client deletes its own copy of a missing document. During an election, the local copy may
+     * lack a write that the client has just made through another node. */
+    if (err == ERR_OK && is_local &&
+        (!document.exists || !node_is_cut_off(call->nacos->web.node))) {
+        err = ERR_NO_LEADER;
+    }
+    if (err != ERR_OK) {
+        web_refuse(call->ask.frontend, call->ask.http, err, NULL);
+        return;
+    }
+    if (!is_local) {
+        nacos_config_mark_read(call, wanted, snapshot->index);
+    }
+    if (!document.exists) {
+        nacos_fail(call, NACOS_CONFIG_NOT_FOUND, "config data not exist");
+    } else if (!document.digest.is_text) {
+        nacos_fail(call, NACOS_SERVER_ERROR, "the value of the key %.*s is not UTF-8; convert it",
+                   BYTES_PRINT(wanted->key));
+    } else {
+        send_document(call, wanted->key, &document);
+    }
+}
+
+static void query_document(struct nacos_call *call)
+{
+    static const char *const CONSOLE_PARAMETERS[] = {"show", "export", "exportV2"};
+    struct nacos_wanted wanted;
+    for (size_t i = 0; i < COUNT_OF(CONSOLE_PARAMETERS) && !call->is_grpc; i++) {
+        if (nacos_param(call, CONSOLE_PARAMETERS[i]).len > 0) {
+            nacos_fail(call, NACOS_NOT_IMPLEMENTED,
+                       "\"%s\" belongs to Nacos's console API, which is not supported",
+                       CONSOLE_PARAMETERS[i]);
+            return;
+        }
+    }
+    if (!call->is_grpc && nacos_param(call, "search").len > 0) {
+        nacos_config_search(call);
+        return;
+    }
+    struct document_query *query =
+        admit_document(call, ACCESS_READ, &wanted)
+            ? web_op_new(call->ask.frontend, call->ask.http, sizeof(*query))
+            : NULL;
+    if (query != NULL) {
+        query->wanted = wanted;
+        query->read.consistency = NODE_CONSISTENT;
+        query->read.falls_back = true;
+        query->read.answer = respond_to_query;
+        web_read_start(&query->read);
+    }
+}
+
+/* ---- writes ---------------------------------------------------------------------------------- */
+
+static void on_written(struct web_write *write, const struct node_result *result)
+{
+    (void)result;
+    nacos_respond_ok(nacos_call_of(write->op.request), "true");
+}
+
+static enum err encode_write(const struct shared_config_key_write *item, struct buf *to)
+{
+    TRY(shared_config_key_writes_encode(SHARED_CONFIG_BY_NACOS, bytes_of(NULL, 0), to));
+    return shared_config_key_write_append(item, to);
+}
+
+/* If an operator has shared the key with ZooKeeper, its znode may stand for an instance. */
+static enum err check_key_as_instance(struct table_txn *txn, const struct access_holder *who,
+                                      const struct web_change *change, struct err_note *note)
+{
+    CHECK(change->kind == WEB_CHANGE_KEY);
+    return instance_access_check_key(txn, who, change->name, change->value, note);
+}
+
+static void write_document(struct nacos_call *call, const struct shared_config_key_write *item)
+{
+    const struct web_change change = {WEB_CHANGE_KEY, .name = item->key, .value = item->value.data};
+    struct web_write *write = web_refuse_instances(&call->ask, &change)
+                                  ? NULL
+                                  : web_op_new(call->ask.frontend, call->ask.http, sizeof(*write));
+    if (write == NULL) {
+        return;
+    }
+    BUF_LOCAL(body, SHARED_CONFIG_COMMAND_MAX);
+    const enum err err = encode_write(item, &body);
+    write->done = on_written;
+    write->is_change = true;
+    web_write_start(write, err, SHARED_CONFIG_CMD_CHANGE, buf_bytes(&body));
+}
+
+/* Allocated by web_op_new. */
+struct conditional_publish {
+    struct web_read read;
+    struct shared_config_key_write item;
+    struct bytes md5;
+};
+
+/* The write applies only if the key still has the index that was read with this MD5. As in Nacos,
+ * any MD5 may create a missing document, but of two such writers only one succeeds. */
+static void publish_if_unchanged(struct web_read *read, const struct node_snapshot *snapshot,
+                                 uint64_t index)
+{
+    struct conditional_publish *publish = CONTAINER_OF(read, struct conditional_publish, read);
+    struct nacos_call *call = nacos_call_of(read->op.request);
+    struct nacos_document document;
+    const enum err err = nacos_config_get(call, snapshot->txn, publish->item.key, &document);
+    (void)index;
+    if (err != ERR_OK) {
+        web_refuse(call->ask.frontend, call->ask.http, err, NULL);
+    } else if (document.record.value.len > 0 &&
+               nacos_config_differs(&document, publish->md5, false)) {
+        nacos_fail(call, NACOS_CONFLICT, "Cas publish fail, server md5 may have changed.");
+    } else {
+        publish->item.has_cas = true;
+        publish->item.cas = document.record.modify_index;
+        write_document(call, &publish->item);
+    }
+}
+
+/* Returns true after ending the call. */
+static bool reject_content(struct nacos_call *call, struct bytes content)
+{
+    if (content.len == 0) {
+        nacos_fail(call, NACOS_INVALID_PARAM, "the content is empty; remove the document instead");
+    } else if (content.len > KV_VALUE_MAX) {
+        nacos_fail(call, NACOS_INVALID_PARAM,
+                   "the content has %zu bytes, and the limit is %d; split the document",
+                   content.len, KV_VALUE_MAX);
+    } else if (!nacos_document_is_text(content)) {
+        nacos_fail(call, NACOS_INVALID_PARAM, "the content is not UTF-8");
+    } else if (get_option(call, "encryptedDataKey").len > 0) {
+        nacos_fail(call, NACOS_NOT_IMPLEMENTED,
+                   "documents with an encryptedDataKey are not supported; store secrets with "
+                   "flotilla secret set");
+    } else {
+        return web_refuse_data(&call->ask);
+    }
+    return true;
+}
+
+static void publish_document(struct nacos_call *call)
+{
+    struct nacos_wanted wanted;
+    const struct bytes content = nacos_param(call, "content");
+    if (!admit_document(call, ACCESS_WRITE, &wanted) || reject_content(call, content)) {
+        return;
+    }
+    struct shared_config_key_write item = {wanted.key, .value = {.exists = true, .data = content}};
+    const struct bytes type = get_option(call, "type");
+    /* Like Nacos, accept any type. One that Nacos does not know leaves the type as it is. */
+    item.keeps_flags = !nacos_document_flags(wanted.key, type, &item.value.flags);
+    struct bytes md5 = nacos_param(call, "casMd5");
+    md5 = md5.len > 0 ? md5 : nacos_header(call, "casMd5");
+    if (md5.len == 0) {
+        write_document(call, &item);
+        return;
+    }
+    struct conditional_publish *publish =
+        web_op_new(call->ask.frontend, call->ask.http, sizeof(*publish));
+    if (publish != NULL) {
+        publish->item = item;
+        publish->md5 = md5;
+        publish->read.consistency = NODE_CONSISTENT;
+        publish->read.answer = publish_if_unchanged;
+        web_read_start(&publish->read);
+    }
+}
+
+static void remove_document(struct nacos_call *call)
+{
+    struct nacos_wanted wanted;
+    if (admit_document(call, ACCESS_WRITE, &wanted)) {
+        write_document(call, &(struct shared_config_key_write){.key = wanted.key});
+    }
+}
+
+/* ---- the service ----------------------------------------------------------------------------- */
+
+#define CONFIGS "/nacos/v1/cs/configs"
+
+/* clang-format off */
+static const struct nacos_handler HANDLERS[] = {
+    {"ConfigQueryRequest", "ConfigQueryResponse", CONFIGS, WEB_GET, ACCESS_KEY, WEB_ASKS, query_document},
+    {"ConfigPublishRequest", "ConfigPublishResponse", CONFIGS, WEB_POST, ACCESS_KEY, WEB_ASKS, publish_document},
+    {"ConfigRemoveRequest", "ConfigRemoveResponse", CONFIGS, WEB_DELETE, ACCESS_KEY, WEB_ASKS, remove_document},
+    {"ConfigBatchListenRequest", "ConfigChangeBatchListenResponse", NULL, WEB_GET, ACCESS_KEY, WEB_ASKS, nacos_config_listen},
+    {NULL, NULL, CONFIGS "/listener", WEB_POST, ACCESS_KEY, WEB_LISTS, nacos_config_poll},
+};
+/* clang-format on */
+
+const struct nacos_handlers NACOS_CONFIG_HANDLERS = {HANDLERS, COUNT_OF(HANDLERS)};
 
 struct nacos_config *nacos_config_open(struct nacos *nacos)
 {
     struct nacos_config *config = mem_alloc(sizeof(*config));
+    struct rnd *random = loop_rnd(nacos->web.loop);
     config->nacos = nacos;
+    config->seed = (struct hash_seed){rnd_u64(random), rnd_u64(random)};
+    buf_init(&config->key, KV_KEY_MAX);
+    nacos->web.check_instances = check_key_as_instance;
+    nacos_config_listeners_open(config);
     return config;
-}
-
-void nacos_config_connection_closed(struct nacos_connection *connection)
-{
-    connection->config = NULL;
 }
 
 void nacos_config_close(struct nacos_config *config)
 {
+    nacos_config_listeners_close(config);
+    buf_done(&config->key);
     mem_free(config);
 }

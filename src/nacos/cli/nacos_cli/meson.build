@@ -1,0 +1,1 @@
+cli_sources += files('nacos_cli.c', 'cli_nacos_import.c')
