@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Translations gate: the Chinese pages and the console's dictionaries are complete and consistent.
 
-The README, the tutorial and the concepts pages exist in Chinese, with the same code blocks, because tests run only
+The pages in ORIGINALS exist in Chinese, with the same code blocks, because tests run only
 the English pages. Comments and diagrams may be translated. The console has a pattern for each sentence of the server's
 problems and reasons.
 """
@@ -15,7 +15,7 @@ from typing import NamedTuple
 
 from gatelib import Gate
 
-ORIGINALS = ("README.md", "docs/tutorial/*.md", "docs/concepts/*.md")
+ORIGINALS = ("README.md", "docs/tutorial/*.md", "docs/concepts/*.md", "docs/migration/nacos.md")
 BLOCK = re.compile(r"^```(\w*)[^\n]*\n(.*?)^```$", re.DOTALL | re.MULTILINE)
 COMMENT = re.compile(r"(^|\s+)# .*")
 

@@ -23,7 +23,7 @@ from manual import matches  # noqa: E402
 from rig import check  # noqa: E402
 
 PROGRAM = pathlib.Path(sys.argv[1]).resolve()
-PAGES = ("README.md", "docs/concepts/*.md", "docs/guides/*.md")
+PAGES = ("README.md", "docs/concepts/*.md", "docs/guides/*.md", "docs/migration/nacos.md")
 DEFAULT_CLUSTER = "flotilla dev --nodes 3"
 REPEAT_S, PAGE_S = 60, 400
 
