@@ -46,7 +46,8 @@ export const status = {
   'its shim process or its machine was lost, so it is not run again': '其 shim 进程或所在机器已失联，不会再次运行',
   'the machine is shutting down': '机器正在关机',
   'the variables and secret files exceed the limit of {0} bytes: remove some from "env" or "files"': '变量和机密文件超过 {0} 字节的上限：请精简 env 或 files',
-  'the service needs {0}, but --{1} is disabled on this node': '服务依赖 {0}，但本节点禁用了 --{1}',
+  'the service needs {0}, but --{1} is disabled on this node: set "{2}" in the configuration file of each node to an address with a free port, and restart the nodes':
+    '服务依赖 {0}，但本节点禁用了 --{1}：请在每个节点的配置文件中把 {2} 设为端口空闲的地址，然后重启节点',
   'the instance under test no longer exists': '被测实例已不存在',
   'the job run no longer exists': '该次作业运行已不存在',
   'the instance has no command': '实例没有启动命令',

@@ -26,6 +26,7 @@ rows = {
   'wire_lockout': {},
   'wire_mixed_versions': {'tags': ['released'], 'timeout': 1200},
   'wire_mounts': {'timeout': 400},
+  'wire_nacos_needs': {},
   'wire_narrow_token': {},
   'wire_network': {'tags': ['released'], 'timeout': 600},
   'wire_old_kernel': {},

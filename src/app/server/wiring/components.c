@@ -48,7 +48,9 @@ static void connect_subsystems(struct server_state *s, struct server_plan *plan,
                                              .nats = plan->queue.nats.addr,
                                              .http = plan->cluster.http,
                                              .eureka = plan->discovery.eureka.addr,
-                                             .zookeeper = plan->zookeeper.cfg.addr};
+                                             .zookeeper = plan->zookeeper.cfg.addr,
+                                             .nacos = plan->nacos.addr,
+                                             .nacos_grpc = plan->nacos.grpc};
     plan->cluster.node.machine = &APP_MACHINE;
     s->gateway.cfg.log_fd = cfg->access_log_fd;
     if (plan->logs.requests) {

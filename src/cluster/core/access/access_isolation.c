@@ -58,7 +58,8 @@ bool access_isolation_denies(const struct access_holder *who, const struct acces
     }
     return (wanted->resource == ACCESS_SERVICE && includes_service_out_of_reach(who, wanted)) ||
            (access_is_isolated(who) &&
-            !access_needs_allow_isolated(who->service, who->needs, wanted));
+            !access_needs_allow_isolated(who->service, who->needs, wanted) &&
+            !access_needs_allow_nacos(who->member->project, who->needs, wanted));
 }
 
 bool access_isolation_denies_call(const struct access_holder *who, struct bytes service)

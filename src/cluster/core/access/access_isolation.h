@@ -11,6 +11,12 @@ static inline bool access_is_isolated(const struct access_holder *who)
     return who != NULL && who->member != NULL && who->member->is_isolated;
 }
 
+/* Returns the caller's project if the caller is isolated, and otherwise an empty slice. */
+static inline struct bytes access_isolated_project(const struct access_holder *who)
+{
+    return access_is_isolated(who) ? who->member->project : BYTES_LITERAL("");
+}
+
 /* True if the caller is isolated and its needs do not grant `wanted`, or if `wanted` includes a
  * separated service. A separated service can only be read, and only if the caller's needs name it
  * and it is offered to the caller's project. */

@@ -280,6 +280,47 @@ bool access_needs_allow_isolated(struct bytes service, struct bytes needs,
                                                   !is_configuration_of(ALL_APPLICATIONS, wanted));
 }
 
+struct bytes access_nacos_prefix(struct bytes isolated_project, char dest[ACCESS_NEED_MAX + 1])
+{
+    struct buf prefix = {.data = (uint8_t *)dest, .cap = ACCESS_NEED_MAX, .max = ACCESS_NEED_MAX};
+    struct writer w = writer_of(&prefix);
+    /* A project's keys begin with its label, which has "-" for "_". */
+    for (size_t i = 0; i < isolated_project.len; i++) {
+        write_u8(&w, isolated_project.data[i] == '_' ? '-' : isolated_project.data[i]);
+    }
+    write_raw(&w, bytes_of_str(isolated_project.len > 0 ? "/nacos/" : "nacos/"));
+    CHECK(w.err == ERR_OK); /* the name of a project is much shorter */
+    dest[prefix.len] = '\0';
+    return buf_bytes(&prefix);
+}
+
+/* True if NAMESPACE/GROUP/DATA_ID is a document that every Dubbo application writes: the mapping of
+ * an interface to applications, or a definition such as INTERFACE:VERSION:GROUP:provider:APP. */
+static bool is_dubbo_metadata(struct bytes document)
+{
+    (void)take_until(&document, '/');
+    bool found = bytes_eq_str(take_until(&document, '/'), "mapping");
+    for (unsigned field = 0; document.len > 0 && !found; field++) {
+        const struct bytes text = take_until(&document, ':');
+        found = field > 0 && document.len > 0 &&
+                (bytes_eq_str(text, "provider") || bytes_eq_str(text, "consumer"));
+    }
+    return found;
+}
+
+bool access_needs_allow_nacos(struct bytes isolated_project, struct bytes needs,
+                              const struct access_rule *wanted)
+{
+    char text[ACCESS_NEED_MAX + 1];
+    struct bytes document = wanted->name;
+    bool is_needed = false;
+    while (wanted->resource == ACCESS_KEY && needs.len > 0 && !is_needed) {
+        is_needed = bytes_eq(take_until(&needs, '\n'), ACCESS_NEED_NACOS);
+    }
+    return is_needed && strip_prefix(&document, access_nacos_prefix(isolated_project, text)) &&
+           (wanted->level < ACCESS_WRITE || (!wanted->is_prefix && is_dubbo_metadata(document)));
+}
+
 bool access_needs_allow_any_name(struct bytes needs, enum access_resource resource,
                                  enum access_level level)
 {

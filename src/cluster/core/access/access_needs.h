@@ -4,6 +4,8 @@
  *                    telemetry
  *   NAME             discovering that service
  *   registry:KIND    discovering all services
+ *   registry:nacos   also reading Nacos's configuration documents, and writing those that Dubbo
+ *                    maintains
  *   register:NAME    registering instances under that name; the fleet adds the service's own
  *   queue:STREAM     the JetStream API of the stream and of its dead letters, and reply inboxes
  *   subject:FILTER   publishing and subscribing, and reply inboxes
@@ -20,6 +22,8 @@ enum {
     /* Limit (bytes): An entry of `needs` that names keys, znodes or subjects. */
     ACCESS_NEED_MAX = 512
 };
+
+#define ACCESS_NEED_NACOS BYTES_LITERAL("registry:nacos")
 
 enum access_need_kind {
     ACCESS_NEED_SERVICE,
@@ -53,6 +57,13 @@ bool access_needs_allow(struct bytes service, struct bytes needs, const struct a
  * service in `wanted` is separated. */
 bool access_needs_allow_isolated(struct bytes service, struct bytes needs,
                                  const struct access_rule *wanted);
+/* Writes the prefix of the keys that hold the Nacos documents of an isolated project, or of all
+ * other clients if `isolated_project` is empty. Returns the prefix, which is in `dest`. */
+struct bytes access_nacos_prefix(struct bytes isolated_project, char dest[ACCESS_NEED_MAX + 1]);
+/* True if `needs` has registry:nacos, and that entry grants `wanted`. The two functions above do
+ * not include this permission, because it depends on the project. */
+bool access_needs_allow_nacos(struct bytes isolated_project, struct bytes needs,
+                              const struct access_rule *wanted);
 /* True if the service has the access `level` to at least one name of the resource. */
 bool access_needs_allow_any_name(struct bytes needs, enum access_resource resource,
                                  enum access_level level);

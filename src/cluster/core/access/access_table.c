@@ -517,7 +517,9 @@ static const struct access_holder *find_service(const struct access_table *table
 
 static bool needs_allow(const struct access_holder *who, const struct access_rule *wanted)
 {
-    return who->service.len > 0 && access_needs_allow(who->service, who->needs, wanted);
+    return who->service.len > 0 &&
+           (access_needs_allow(who->service, who->needs, wanted) ||
+            access_needs_allow_nacos(access_isolated_project(who), who->needs, wanted));
 }
 
 /* ---- token lookup ---------------------------------------------------------------------------- */

@@ -497,11 +497,14 @@ static void list_newest_keys(struct bytes fields, struct buf *list)
     struct bytes value;
     for (struct reader r = reader_of(fields); shape_next(&MANIFEST_SHAPE, &r, &field, &value);) {
         const struct bytes one = bytes_of(fields.data, fields.len - reader_left(&r));
-        char key[MANIFEST_KEY_MAX] = "protocol";
+        char key[MANIFEST_KEY_MAX];
         char quoted[MANIFEST_KEY_MAX + 2];
         fields = bytes_from(fields, one.len);
-        if (!manifest_has_newer_protocol(one) &&
-            !manifest_find_unsupported_key(one, LEVEL_FOURTH, key)) {
+        if (manifest_find_newer_protocol(one) != NULL) {
+            (void)snprintf(key, sizeof(key), "%s",
+                           field->at == offsetof(struct manifest, needs) ? "needs: registry:nacos"
+                                                                         : field->name);
+        } else if (!manifest_find_unsupported_key(one, LEVEL_FOURTH, key)) {
             continue;
         }
         (void)snprintf(quoted, sizeof(quoted), "\"%s\"", key);

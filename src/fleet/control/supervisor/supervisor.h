@@ -67,6 +67,8 @@ struct supervisor_deps {
     struct net_addr http;
     struct net_addr eureka;
     struct net_addr zookeeper;
+    struct net_addr nacos; /* HTTP */
+    struct net_addr nacos_grpc;
     struct net_addr otlp; /* OTLP over HTTP */
     /* Where the supervisor publishes the reason why services are not isolated, or "" if they are.
      * Any thread may read the value. */

@@ -172,34 +172,6 @@ static void add_identity_variables(struct launch_context *launch)
     }
 }
 
-struct builtin_dependency_listener {
-    const char *flag;
-    const struct net_addr *addr;
-};
-
-static struct builtin_dependency_listener
-frontend_for_dependency(const struct supervisor_deps *deps, struct bytes need)
-{
-    const struct access_need parsed = access_need_parse(need);
-    if (parsed.kind == ACCESS_NEED_SERVICE) {
-        return (struct builtin_dependency_listener){"gateway", &deps->gateway};
-    }
-    if (parsed.kind == ACCESS_NEED_QUEUE || parsed.kind == ACCESS_NEED_SUBJECT) {
-        return (struct builtin_dependency_listener){"nats", &deps->nats};
-    }
-    if (parsed.kind == ACCESS_NEED_ZNODE || bytes_eq_str(need, "registry:zookeeper")) {
-        return (struct builtin_dependency_listener){"zookeeper", &deps->zookeeper};
-    }
-    return bytes_eq_str(need, "registry:eureka")
-               ? (struct builtin_dependency_listener){"eureka", &deps->eureka}
-               : (struct builtin_dependency_listener){"http", &deps->http};
-}
-
-const struct net_addr *supervisor_dependency_listener(const struct supervisor *s, struct bytes need)
-{
-    return frontend_for_dependency(&s->deps, need).addr;
-}
-
 /* Adds the variables for the service `need`, with the prefix `name`. From the third feature level,
  * the gateway's URL names the caller. Older versions do not understand such a URL. */
 static void add_service_variables(struct launch_context *launch, struct table_txn *txn,
@@ -243,12 +215,14 @@ static void add_dependency_urls(struct launch_context *launch, struct table_txn 
     launch->is_adding_needs = launch->it->manifest.expand_env;
     for (uint32_t i = 0; i < needs.count; i++) {
         const struct bytes need = needs.at[i].name;
-        const struct builtin_dependency_listener frontend = frontend_for_dependency(deps, need);
+        const struct dependency_listener frontend = supervisor_dependency_listener(deps, need);
         const struct net_addr seen = supervised_reachable_listener_addr(launch->it, frontend.addr);
         if (frontend.addr->len == 0) {
             launch->err = err_note_set(launch->note, ERR_UNSUPPORTED,
-                                       "the service needs %.*s, but --%s is disabled on this node",
-                                       BYTES_PRINT(need), frontend.flag);
+                                       "the service needs %.*s, but --%s is disabled on this node: "
+                                       "set \"%s\" in the configuration file of each node to an "
+                                       "address with a free port, and restart the nodes",
+                                       BYTES_PRINT(need), frontend.flag, frontend.flag);
         } else if (frontend.addr == &deps->nats) {
             add_formatted_variable(launch, "QUEUE_URL=nats://%s", net_addr_format(&seen, addr));
         } else if (frontend.addr != &deps->gateway) {
@@ -535,6 +509,54 @@ static void add_consul_variables(struct launch_context *launch, const char *addr
     add_formatted_variable(launch, "CONSUL_HTTP_ADDR=%s", addr);
 }
 
+/* True if a variable with this prefix names another Nacos server than the node's `addr`. */
+static bool names_other_nacos(const struct launch_context *launch, const char *prefix,
+                              const char *addr)
+{
+    bool found = false;
+    for (size_t i = 0; i < launch->count && !found; i++) {
+        const struct shim_env_variable *one = &get_launch_env_variables(launch)[i];
+        found = bytes_has_prefix(one->name, bytes_of_str(prefix)) && has_text(one->name, "ADDR") &&
+                !has_text(one->value, addr) && !has_text(one->value, "${NACOS_ADDR}");
+    }
+    return found;
+}
+
+/* These variables override the address and the login in the files of a Spring Cloud Alibaba or
+ * Dubbo application. As with Consul, a client whose variables name another server gets none. */
+static void add_nacos_variables(struct launch_context *launch, const char *addr, const char *token)
+{
+    /* The client's prefix, a part of the client, and what precedes the address. Dubbo is last. */
+    static const char *const CLIENTS[][3] = {{"NACOS", "", "ADDR="},
+                                             {"SPRING_CLOUD_NACOS", "", "SERVER_ADDR="},
+                                             {"SPRING_CLOUD_NACOS", "_CONFIG", "SERVER_ADDR="},
+                                             {"SPRING_CLOUD_NACOS", "_DISCOVERY", "SERVER_ADDR="},
+                                             {"DUBBO_REGISTRY", "", "ADDRESS=nacos://"}};
+    const struct supervised_instance *it = launch->it;
+    const bool uses_zookeeper = supervised_needs_listener(it, &it->supervisor->deps.zookeeper);
+    char text[VARIABLE_BYTES_MAX];
+    for (size_t i = 0; i < COUNT_OF(CLIENTS) - uses_zookeeper; i++) {
+        const char *const *client = CLIENTS[i];
+        if (names_other_nacos(launch, client[0], addr)) {
+            continue;
+        }
+        add_formatted_variable(launch, "%s%s_%s%s", client[0], client[1], client[2], addr);
+        if (token[0] != '\0') {
+            add_formatted_variable(launch, "%s%s_USERNAME=%s", client[0], client[1], it->key.name);
+            (void)snprintf(text, sizeof(text), "%s%s_PASSWORD", client[0], client[1]);
+            add_secret_variable(launch, text, "%s", token);
+        }
+    }
+    /* Both would register the machine's first address. Dubbo rejects a loopback address. */
+    if (it->memo.mapped_count == 0) {
+        const char *host = net_ip_format(&it->supervisor->host, text);
+        add_formatted_variable(launch, "SPRING_CLOUD_NACOS_DISCOVERY_IP=%s", host);
+        if (!net_addr_is_loopback(&it->supervisor->host)) {
+            add_formatted_variable(launch, "DUBBO_IP_TO_REGISTRY=%s", host);
+        }
+    }
+}
+
 /* Adds the URLs of the listeners in `needs`, with `token` in them unless it is empty. */
 static void add_client_urls(struct launch_context *launch, const char *token)
 {
@@ -544,7 +566,7 @@ static void add_client_urls(struct launch_context *launch, const char *token)
     char addr[NET_ADDR_TEXT_MAX];
     for (uint32_t i = 0; i < it->manifest.needs.count; i++) {
         const struct net_addr *listener =
-            frontend_for_dependency(deps, it->manifest.needs.at[i].name).addr;
+            supervisor_dependency_listener(deps, it->manifest.needs.at[i].name).addr;
         if (listener->len == 0) {
             continue;
         }
@@ -552,6 +574,8 @@ static void add_client_urls(struct launch_context *launch, const char *token)
         (void)net_addr_format(&seen, addr);
         if (listener == &deps->http) {
             add_consul_variables(launch, addr, token);
+        } else if (listener == &deps->nacos) {
+            add_nacos_variables(launch, addr, token);
         } else if (listener == &deps->nats && has_token) {
             add_secret_variable(launch, "NATS_URL", "nats://%s@%s", token, addr);
         } else if (listener == &deps->nats) {
@@ -567,15 +591,6 @@ static void add_client_urls(struct launch_context *launch, const char *token)
     }
 }
 
-static bool has_need_of_fourth_level(const struct manifest *manifest)
-{
-    bool found = false;
-    for (uint32_t i = 0; i < manifest->needs.count && !found; i++) {
-        found = access_need_parse(manifest->needs.at[i].name).kind >= ACCESS_NEED_REGISTER;
-    }
-    return found;
-}
-
 /* The token is given even without ACLs, because they may be enabled while the instance runs.
  * Clients get it only for the protocols in `needs`. FLOTILLA_TOKEN belongs to no such protocol, so
  * a service file that earlier versions accept does not get that variable. */
@@ -588,7 +603,7 @@ static void add_token_variables(struct launch_context *launch, struct table_txn 
                                 it->memo.born, token)) {
         add_secret_variable(launch, "FLOTILLA_SERVICE_TOKEN", "%s", token);
     }
-    if (token[0] != '\0' && has_need_of_fourth_level(&it->manifest)) {
+    if (token[0] != '\0' && manifest_env_gets_cli_token(&it->manifest)) {
         add_secret_variable(launch, "FLOTILLA_TOKEN", "%s", token);
     }
     launch->is_adding_needs = it->manifest.expand_env;
@@ -672,15 +687,6 @@ static struct bytes list_writable_dirs(struct launch_context *launch)
     return buf_bytes(&launch->writable);
 }
 
-static uint64_t read_disk_reserve(const struct supervisor *s)
-{
-    struct node_status *status = mem_alloc(sizeof(*status));
-    node_status_get(s->controller.edge, status);
-    const uint64_t bytes = status->room.reserve_bytes;
-    mem_free(status);
-    return bytes;
-}
-
 static struct shim_spec build_shim_spec(struct launch_context *launch)
 {
     static const int signals[] = {
@@ -711,7 +717,7 @@ static struct shim_spec build_shim_spec(struct launch_context *launch)
         .files = m->limit.files,
         .disk_limit = m->limit.disk,
         .is_scratch = m->backup.scratch,
-        .disk_reserve = read_disk_reserve(it->supervisor),
+        .disk_reserve = supervisor_read_disk_reserve(it->supervisor),
         .node_memory = it->supervisor->cfg.memory,
         .writable = list_writable_dirs(launch),
         .network_slot = it->memo.mapped_count > 0 ? it->memo.mapped[0].node_port : 0,

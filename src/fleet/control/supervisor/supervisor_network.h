@@ -259,10 +259,18 @@ void supervisor_network_close(struct supervisor *s);
 /* Schedules computing the plan again. */
 void supervisor_schedule_network_plan(struct supervisor *s);
 
-/* supervisor_launch.c */
+/* supervisor_network_instances.c */
+struct dependency_listener {
+    const char *flag;
+    const struct net_addr *addr; /* a field of `deps` */
+};
+
 /* Returns the listener of this node that serves an entry of `needs`. */
-const struct net_addr *supervisor_dependency_listener(const struct supervisor *s,
-                                                      struct bytes need);
+struct dependency_listener supervisor_dependency_listener(const struct supervisor_deps *deps,
+                                                          struct bytes need);
+/* True if `listener`, a field of the supervisor's `deps`, serves an entry of the instance's `needs`. */
+bool supervised_needs_listener(const struct supervised_instance *it,
+                               const struct net_addr *listener);
 
 /* Returns $PORT for a scratch container, which has all ports to itself. */
 uint16_t supervised_usual_port(struct supervised_instance *it);

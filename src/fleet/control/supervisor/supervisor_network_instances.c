@@ -1,4 +1,5 @@
 /* Writes the entries of the plan that concern single instances. See supervisor_network.h. */
+#include "access/access_needs.h"
 #include "shim/spawner.h"
 #include "supervisor/supervisor_network.h"
 #include "text/text.h"
@@ -16,6 +17,38 @@ static struct netplan_endpoint target_of_listener(const struct net_addr *listene
     return (struct netplan_endpoint){net_addr_is_any(listener) ? NETPLAN_LOOPBACK
                                                                : supervisor_ipv4_of(listener),
                                      net_addr_port(listener)};
+}
+
+struct dependency_listener supervisor_dependency_listener(const struct supervisor_deps *deps,
+                                                          struct bytes need)
+{
+    const struct access_need parsed = access_need_parse(need);
+    if (parsed.kind == ACCESS_NEED_SERVICE) {
+        return (struct dependency_listener){"gateway", &deps->gateway};
+    }
+    if (parsed.kind == ACCESS_NEED_QUEUE || parsed.kind == ACCESS_NEED_SUBJECT) {
+        return (struct dependency_listener){"nats", &deps->nats};
+    }
+    if (parsed.kind == ACCESS_NEED_ZNODE || bytes_eq_str(need, "registry:zookeeper")) {
+        return (struct dependency_listener){"zookeeper", &deps->zookeeper};
+    }
+    if (bytes_eq(need, ACCESS_NEED_NACOS)) {
+        return (struct dependency_listener){"nacos", &deps->nacos};
+    }
+    return bytes_eq_str(need, "registry:eureka")
+               ? (struct dependency_listener){"eureka", &deps->eureka}
+               : (struct dependency_listener){"http", &deps->http};
+}
+
+bool supervised_needs_listener(const struct supervised_instance *it,
+                               const struct net_addr *listener)
+{
+    bool found = false;
+    for (uint32_t i = 0; i < it->manifest.needs.count && !found; i++) {
+        found = supervisor_dependency_listener(&it->supervisor->deps, it->manifest.needs.at[i].name)
+                    .addr == listener;
+    }
+    return found;
 }
 
 /* Lets the container in `slot` reach a listener on the node's loopback address. A process has slot
@@ -50,8 +83,12 @@ static void plan_needs(struct network_plan_builder *p, const struct supervised_i
             direct->is_used = true;
         }
         if (by_url == NULL) {
-            plan_container_loopback_access(p, it, slot,
-                                           supervisor_dependency_listener(p->supervisor, need));
+            const struct supervisor_deps *deps = &p->supervisor->deps;
+            const struct net_addr *listener = supervisor_dependency_listener(deps, need).addr;
+            plan_container_loopback_access(p, it, slot, listener);
+            if (listener == &deps->nacos) {
+                plan_container_loopback_access(p, it, slot, &deps->nacos_grpc);
+            }
             continue;
         }
         by_url->is_used = true;

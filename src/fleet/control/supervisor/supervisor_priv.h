@@ -392,6 +392,8 @@ void supervisor_removal_close(struct supervisor *s);
 void supervised_acquire_resources(struct supervised_instance *it);
 void supervised_release_resources(struct supervised_instance *it);
 size_t supervised_count_ports(const struct supervised_instance *it);
+/* Returns the disk space in bytes that the node keeps free for itself. */
+uint64_t supervisor_read_disk_reserve(const struct supervisor *s);
 /* Handles a failed start. A transient error schedules a retry; any other error makes this node give
  * up on the instance. */
 void supervised_retry_or_give_up(struct supervised_instance *it, enum err err,

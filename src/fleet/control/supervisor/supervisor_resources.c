@@ -119,3 +119,12 @@ void supervised_release_resources(struct supervised_instance *it)
         ports_release(&it->supervisor->ports, &it->ports[i]);
     }
 }
+
+uint64_t supervisor_read_disk_reserve(const struct supervisor *s)
+{
+    struct node_status *status = mem_alloc(sizeof(*status));
+    node_status_get(s->controller.edge, status);
+    const uint64_t bytes = status->room.reserve_bytes;
+    mem_free(status);
+    return bytes;
+}

@@ -119,7 +119,7 @@ enum err fleet_adopt_encode(const struct fleet_release *release, bool force, str
 uint16_t fleet_deploy_command_kind(struct bytes manifest)
 {
     if (shape_newer(&MANIFEST_SHAPE, manifest, LEVEL_FOURTH) != NULL ||
-        manifest_has_newer_protocol(manifest)) {
+        manifest_find_newer_protocol(manifest) != NULL) {
         return FLEET_CMD_DEPLOY_FIFTH;
     }
     if (manifest_released_volume_fault(manifest) != NULL) {

@@ -1,6 +1,7 @@
 /* Finds the references within a value of `env`. See manifest_env.h. */
 #include "manifest/manifest_env.h"
 
+#include "access/access_needs.h"
 #include "manifest/manifest_project.h"
 #include "text/text.h"
 
@@ -24,9 +25,9 @@ static bool is_variable_of_service(struct bytes service, struct bytes name)
 
 static bool is_variable_of_listener(struct bytes name)
 {
-    static const char *const NAMES[] = {"QUEUE_URL",     "NATS_URL",    "EUREKA_URL",
-                                        "EUREKA_ADDR",   "CONSUL_ADDR", "CONSUL_HTTP_ADDR",
-                                        "ZOOKEEPER_ADDR"};
+    static const char *const NAMES[] = {
+        "QUEUE_URL",        "NATS_URL",       "EUREKA_URL", "EUREKA_ADDR",    "CONSUL_ADDR",
+        "CONSUL_HTTP_ADDR", "ZOOKEEPER_ADDR", "NACOS_ADDR", "NACOS_USERNAME", "NACOS_PASSWORD"};
     for (size_t i = 0; i < COUNT_OF(NAMES); i++) {
         if (bytes_eq_str(name, NAMES[i])) {
             return true;
@@ -106,4 +107,13 @@ bool manifest_env_has(const struct manifest *manifest, enum manifest_env_kind ki
         }
     }
     return false;
+}
+
+bool manifest_env_gets_cli_token(const struct manifest *manifest)
+{
+    bool found = false;
+    for (uint32_t i = 0; i < manifest->needs.count && !found; i++) {
+        found = access_need_parse(manifest->needs.at[i].name).kind >= ACCESS_NEED_REGISTER;
+    }
+    return found;
 }

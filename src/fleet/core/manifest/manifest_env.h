@@ -32,4 +32,7 @@ bool manifest_env_has(const struct manifest *manifest, enum manifest_env_kind ki
 /* True if `needs` may set the variable `name`. */
 bool manifest_env_is_from_needs(const struct manifest *manifest, struct bytes name);
 
+/* True if `needs` has a kind of entry that came with feature level 4, as FLOTILLA_TOKEN did. */
+bool manifest_env_gets_cli_token(const struct manifest *manifest);
+
 #endif

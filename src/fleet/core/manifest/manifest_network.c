@@ -1,6 +1,7 @@
 /* Parses and validates the network keys of a service file. See manifest_network.h. */
 #include "manifest/manifest_network.h"
 
+#include "access/access_needs.h"
 #include "text/text.h"
 
 enum {
@@ -182,17 +183,23 @@ const char *manifest_validate_network(const struct manifest *m)
 
 /* ---- protocols ------------------------------------------------------------------------------- */
 
-bool manifest_has_newer_protocol(struct bytes fields)
+const char *manifest_find_newer_protocol(struct bytes fields)
 {
     struct reader r = reader_of(fields);
     struct bytes value;
     for (const struct shape_field *field; shape_next(&MANIFEST_SHAPE, &r, &field, &value);) {
-        if (field->at == offsetof(struct manifest, protocol)) {
-            struct reader number = reader_of(value);
-            return read_varint(&number) > MANIFEST_H2;
+        struct reader items = reader_of(value);
+        if (field->at == offsetof(struct manifest, protocol) && read_varint(&items) > MANIFEST_H2) {
+            return "\"protocol\" with the value http or tcp";
+        }
+        while (field->at == offsetof(struct manifest, needs) && reader_ok(&items) &&
+               reader_left(&items) > 0) {
+            if (bytes_eq(read_blob(&items, reader_left(&items)), ACCESS_NEED_NACOS)) {
+                return "registry:nacos in \"needs\"";
+            }
         }
     }
-    return false;
+    return NULL;
 }
 
 const char *manifest_non_http_scheme(const struct manifest *manifest, uint16_t port)

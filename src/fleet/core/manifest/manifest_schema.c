@@ -84,7 +84,8 @@ static const char *validate_released_dependency(struct bytes text)
         return bytes_eq_str(protocol, "consul") || bytes_eq_str(protocol, "eureka") ||
                        bytes_eq_str(protocol, "zookeeper")
                    ? NULL
-                   : "expected registry:consul, registry:eureka or registry:zookeeper";
+                   : "expected registry:consul, registry:eureka, registry:nacos or "
+                     "registry:zookeeper";
     }
     bool queue = bytes_has_prefix(text, MANIFEST_QUEUE);
     struct bytes name = bytes_from(text, queue ? MANIFEST_QUEUE.len : 0);
@@ -96,6 +97,9 @@ static const char *validate_released_dependency(struct bytes text)
 static const char *validate_dependency(struct bytes text)
 {
     const struct access_need need = access_need_parse(text);
+    if (bytes_eq(text, ACCESS_NEED_NACOS)) {
+        return NULL;
+    }
     if (need.kind < ACCESS_NEED_REGISTER) {
         const bool has_kind = need.kind != ACCESS_NEED_SERVICE || bytes_find(text, ':') == text.len;
         return has_kind ? validate_released_dependency(text)

@@ -228,7 +228,7 @@ static bool begins_with_label(struct bytes name, struct bytes label, uint8_t sep
 /* No label contains one of these separators, so a name has at most one such project. */
 bool project_claim_is_named_after(const struct project_claim *claim, struct bytes project)
 {
-    static const char *const SHARED_ROOTS[] = {"config", "dubbo", "services", "zookeeper"};
+    static const char *const SHARED_ROOTS[] = {"config", "dubbo", "nacos", "services", "zookeeper"};
     char text[MANIFEST_NAME_MAX];
     const struct bytes label = manifest_project_label(project, text);
     struct bytes name = claim->name;

@@ -310,8 +310,15 @@ static bool denies_stream(const struct access_holder *who, struct bytes stream)
 /* True if the caller may pass on what the entry of `needs` grants. The kinds that predate service
  * identities need no permission, because existing deploy tokens use them; only a rule that denies
  * a stream counts. */
-static bool may_grant_need(const struct web_ask *request, struct bytes entry)
+static bool may_grant_need(const struct web_ask *request, const struct manifest *m,
+                           struct bytes entry)
 {
+    if (bytes_eq(entry, ACCESS_NEED_NACOS)) {
+        char text[ACCESS_NEED_MAX + 1];
+        return web_allows_whole_prefix(
+            request, ACCESS_KEY, ACCESS_READ,
+            access_nacos_prefix(m->isolated ? m->project : BYTES_LITERAL(""), text));
+    }
     const struct access_holder *who = web_caller(request->http);
     const struct access_need need = access_need_parse(entry);
     const enum access_level level = need.is_read_only ? ACCESS_READ : ACCESS_WRITE;
@@ -356,7 +363,7 @@ static enum err find_forbidden_need(void *context, struct table_txn *txn)
         for (uint32_t k = 0; k < count && !is_allowed; k++) {
             is_allowed = bytes_eq(before.needs.at[k].name, m->needs.at[i].name);
         }
-        if (!is_allowed && !may_grant_need(&search->deploy->job.ask, m->needs.at[i].name)) {
+        if (!is_allowed && !may_grant_need(&search->deploy->job.ask, m, m->needs.at[i].name)) {
             search->found = m->needs.at[i].name;
         }
     }
@@ -406,12 +413,11 @@ static enum err check_feature_level(const struct deploy_request *self, uint32_t 
     }
     if (kind == FLEET_CMD_DEPLOY_FIFTH && level < LEVEL_FIFTH &&
         (self->manifest.isolated || self->manifest.expand_env ||
-         manifest_has_newer_protocol(fields))) {
+         manifest_find_newer_protocol(fields) != NULL)) {
         return err_note_set(note, ERR_UNSUPPORTED, "%s: " WEB_NOT_YET,
-                            self->manifest.isolated ? "\"isolated\", and so an environment"
-                            : self->manifest.expand_env
-                                ? "${secret:PATH} in \"env\""
-                                : "\"protocol\" with the value http or tcp");
+                            self->manifest.isolated     ? "\"isolated\", and so an environment"
+                            : self->manifest.expand_env ? "${secret:PATH} in \"env\""
+                                                        : manifest_find_newer_protocol(fields));
     }
     TRY(kind == FLEET_CMD_DEPLOY_FOURTH ? shape_check_level(&MANIFEST_SHAPE, fields, level, note)
                                         : ERR_OK);

@@ -49,6 +49,27 @@ static void keys_and_znodes_end_at_their_boundaries(void **state)
     assert_false(allows(ACCESS_ZNODE, ACCESS_WRITE, "/config/shop/a"));
 }
 
+static bool nacos_allows(const char *project, enum access_level level, const char *key)
+{
+    const struct access_rule wanted = {ACCESS_KEY, level, false, bytes_of_str(key)};
+    assert_false(access_needs_allow_nacos(bytes_of_str(project), NEEDS, &wanted));
+    return access_needs_allow_nacos(bytes_of_str(project), BYTES_LITERAL("a\nregistry:nacos\n"),
+                                    &wanted);
+}
+
+static void a_nacos_client_reads_its_documents_and_writes_only_those_of_dubbo(void **state)
+{
+    (void)state;
+    assert_true(nacos_allows("", ACCESS_READ, "nacos/dev/G/app.yml"));
+    assert_false(nacos_allows("", ACCESS_READ, "my-shop/nacos/dev/G/app.yml"));
+    assert_true(nacos_allows("my_shop", ACCESS_READ, "my-shop/nacos/dev/G/app.yml"));
+    assert_false(nacos_allows("my_shop", ACCESS_READ, "nacos/dev/G/app.yml"));
+    assert_true(nacos_allows("", ACCESS_WRITE, "nacos/public/mapping/a.Tax"));
+    assert_true(nacos_allows("", ACCESS_WRITE, "nacos/public/dubbo/a.Tax:::provider:tax"));
+    assert_false(nacos_allows("", ACCESS_WRITE, "nacos/public/dubbo/dubbo.properties"));
+    assert_false(nacos_allows("", ACCESS_WRITE, "nacos/mapping/G/provider"));
+}
+
 static void a_stream_is_found_at_its_place_in_a_subject(void **state)
 {
     (void)state;
@@ -96,6 +117,7 @@ int main(void)
     static const struct CMUnitTest tests[] = {
         cmocka_unit_test(a_service_discovers_itself_and_its_needs),
         cmocka_unit_test(keys_and_znodes_end_at_their_boundaries),
+        cmocka_unit_test(a_nacos_client_reads_its_documents_and_writes_only_those_of_dubbo),
         cmocka_unit_test(a_stream_is_found_at_its_place_in_a_subject),
         cmocka_unit_test(a_subject_covers_only_narrower_filters),
         cmocka_unit_test(the_suggested_entry_is_valid_and_grants_the_permission),
