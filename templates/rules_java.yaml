@@ -298,6 +298,31 @@
           - 'SPRING_CLOUD_ZOOKEEPER_CONNECTSTRING: ${ZOOKEEPER_ADDR}'
           - 'SPRING_CLOUD_ZOOKEEPER_DISCOVERY_ROOT: /{{project.id}}/services'
       why: It depends on Spring Cloud ZooKeeper, so it uses the registry of Flotilla (registry:zookeeper).
+    # The variables of registry:nacos, which rules_needs.yaml adds, override the usual addresses.
+    - when: {libraries: 'nacos.discovery'}
+      set: {registers: 'yes'}
+      add: {flags: -Dspring.cloud.loadbalancer.cache.ttl=5s}
+    - each: {settings: '^(spring\.cloud\.sentinel\.datasource\.[A-Za-z0-9_-]+\.nacos)\.server-?[aA]ddr='}
+      add: {flags: '-D{{1}}.server-addr=$NACOS_ADDR'}
+    - when: {libraries: [dubbo, nacos]}
+      then:
+        - when: {settings: '^dubbo\.registry\.address=nacos://[^?]*(\?[A-Za-z0-9_.=&-]+)$'}
+          set: {dubbo_options: '{{1}}'}
+          replace: [dubbo_options, '\b(username|password|backup)=[^&]*&?', '']
+          when: {dubbo_options: '='}
+          add: {env: 'DUBBO_REGISTRY_ADDRESS: nacos://${NACOS_ADDR}{{dubbo_options}}'}
+        - when: {settings: '^dubbo\.registry\.address=(.+)'}
+          set: {dubbo_address: '{{1}}'}
+          unless: {dubbo_address: 'nacos:|^\$'}
+          add: {env: 'DUBBO_REGISTRY_ADDRESS: {{dubbo_address|yaml}}'}
+        - file: {'src/main/**/*.{java,kt,groovy}': '@DubboService'}
+          unless: worker
+          first:
+            - when: has_no_web_server
+              set: {protocol: tcp}
+              add: {flags: -Ddubbo.protocol.port=$PORT}
+            - add: {ports: dubbo, flags: -Ddubbo.protocol.port=$PORT_DUBBO}
+          why: '{{file}} is a Dubbo provider, so each instance gets a port for Dubbo.'
 
     # Spring resolves most of its own properties only if their feature is in use.
     - each: {settings: '^([^=]*)=.*\$\{([A-Z][A-Z0-9_]*)}'}

@@ -38,6 +38,11 @@
     - when: {libraries: 'eureka.js.client|py.eureka.client'}
       add: {needs: registry:eureka}
       why: It depends on a Eureka client, which gets $EUREKA_URL (registry:eureka).
+    - when: {libraries: 'nacos.(client|config|discovery|naming|sdk|spring)|(registry|datasource).nacos|\.nacos='}
+      add: {needs: registry:nacos, provided: [NACOS_ADDR, NACOS_USERNAME, NACOS_PASSWORD]}
+      why: It depends on a Nacos client, which gets $NACOS_ADDR, $NACOS_USERNAME and $NACOS_PASSWORD (registry:nacos).
+      then: [{unless: project.has_nacos, add: {steps: 'If the project reads its configuration from Nacos, export that and run: flotilla import nacos FILE.zip --project {{project.id}}'}}]
+      set: {project.has_nacos: 'yes'}
     - when: [registers, registered_name]
       unless: {registered_name: '^[A-Za-z0-9-]*$'}
       add: {needs: 'register:{{registered_name}}'}
@@ -324,6 +329,8 @@
   set: {gateway_settings: '{{settings}}{{central_settings}}'}
   add: {private_paths: '{{project.private_paths}}'}
   why: It passes requests on, so its private paths include the private services and the Actuator of the other services.
+  # The routes may be in Nacos, and usually have one segment.
+  then: [{when: {libraries: nacos.config}, add: {private_paths: '/*/actuator'}}]
   each: {gateway_settings: '[pP]ath= *((/[A-Za-z0-9_-]+)+)/\*\*'}
   add: {private_paths: '{{1}}/actuator'}
 

@@ -87,6 +87,24 @@ def a_service_has_the_dependencies_of_its_shared_modules() -> None:
     check(service["health"]["ready"].get("get") == "/actuator/health/readiness", service)
 
 
+def a_nacos_client_needs_the_registry() -> None:
+    sentinel = "spring.cloud.sentinel.datasource.rules.nacos.server-addr="
+    service = service_file({**SPRING, "pom.xml": pom("spring-boot-starter-web", "spring-cloud-starter-alibaba-nacos-config"), SETTINGS: f"{sentinel}old:8848"})
+    check(service["needs"] == ["registry:nacos"] and f"-D{sentinel}$NACOS_ADDR" in service["run"], service)
+    dubbo = {**SPRING, "pom.xml": pom("spring-boot-starter-web", "dubbo-nacos-spring-boot-starter"), "src/main/java/Tax.java": "@DubboService"}
+    service = service_file({**dubbo, SETTINGS: "dubbo.registry.address=nacos://old:8848?password=nacos&namespace=dev"})
+    check(service["env"]["DUBBO_REGISTRY_ADDRESS"] == "nacos://${NACOS_ADDR}?namespace=dev", service)
+    check(service["ports"] == ["dubbo"] and "-Ddubbo.protocol.port=$PORT_DUBBO" in service["run"], service)
+    service = service_file({**dubbo, SETTINGS: "dubbo.registry.address=zookeeper://old:2181"})
+    check(service["env"]["DUBBO_REGISTRY_ADDRESS"] == "zookeeper://old:2181", service)
+    for files in ({"build.gradle": "implementation 'com.alibaba.nacos:nacos-client:2.5.2'", APPLICATION: "@SpringBootApplication"},
+                  {"package.json": '{"scripts": {"start": "node a.js"}, "dependencies": {"nacos": "2"}}', "a.js": ""},
+                  {"requirements.txt": "flask\nnacos-sdk-python", "app.py": "app = Flask(__name__)"},
+                  {"go.mod": "module shop\nrequire github.com/nacos-group/nacos-sdk-go/v2 v2.3.5", "main.go": "package main\nfunc main() {}"}):
+        check(service_file(files).get("needs") == ["registry:nacos"], files)
+    check(not service_file({**SPRING, "pom.xml": pom("spring-boot-starter-web", name="nacos-demo")}).get("needs"), "a name is not a dependency")
+
+
 def a_configuration_server_is_private_and_required() -> None:
     files = maven_build({"settings": ["spring-cloud-config-server"], "edge": ["spring-cloud-starter-gateway", "spring-cloud-starter-config"]}, {})
     files[f"settings/{SETTINGS}"] = "spring.cloud.config.server.git.uri=https://git.example/settings"
@@ -172,9 +190,11 @@ def log_files_can_be_written() -> None:
     service = service_file({**SPRING, SETTINGS: "logging.file.name=shop.log",
                             "src/main/resources/logback.xml": "<configuration><file>logs/a.log</file></configuration>"})
     check("-Dlogging.file.name=$STATE_DIRECTORY/" in service["run"] and service.get("writable") == ["logs"], service)
+    service = service_file({**SPRING, "src/main/resources/logback.xml": '<configuration><property name="path" value="logs/a" /></configuration>'})
+    check(service.get("writable") == ["logs"], service)
 
 
-CASES = [a_service_has_the_dependencies_of_its_shared_modules, a_configuration_server_is_private_and_required,
+CASES = [a_service_has_the_dependencies_of_its_shared_modules, a_nacos_client_needs_the_registry, a_configuration_server_is_private_and_required,
          the_commands_of_a_procfile_find_their_files, a_project_without_spring_boot_gets_a_command_that_can_work,
          a_newer_java_is_supplied_or_reported, a_resource_that_is_opened_as_a_file_is_unpacked, the_production_profile_is_activated,
          dependencies_decide_the_port_and_the_probe, log_files_can_be_written]

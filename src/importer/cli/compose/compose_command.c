@@ -279,7 +279,7 @@ static const struct flag FLAGS_IMPORT_COMPOSE[] = {
     FLAG_ALIAS("p", "project"), FLAG_ALIAS("project-name", "project"),
     {"profile", FLAG_TEXTS, "NAME", "Also import the services of this profile (repeatable)", AT(profiles)},
     {"env-file", FLAG_TEXTS, "FILE", "Read variables from this file instead of .env (repeatable)", AT(env_files)},
-    {"replace", FLAG_TEXTS, "SERVICE", "Use Flotilla instead of this Eureka, Consul, Zipkin, Jaeger or Prometheus service; \"all\" selects those without an obstacle (repeatable)", AT(choices.replace)},
+    {"replace", FLAG_TEXTS, "SERVICE", "Use Flotilla instead of this Eureka, Consul, Nacos, Zipkin, Jaeger or Prometheus service; \"all\" selects those without an obstacle (repeatable)", AT(choices.replace)},
     {"route", FLAG_TEXTS, "SERVICE[=HOST]", "Serve this service's main port through the gateway instead of publishing it (repeatable)", AT(choices.routes)},
     {"force", FLAG_SWITCH, NULL, "Replace an existing flotilla.yaml", AT(force)},
     {"dry-run", FLAG_SWITCH, NULL, "Print the service file instead of writing it", AT(dry_run)},

@@ -16,7 +16,7 @@ static const struct {
     {4317, false, "otlp-grpc"}, {4318, false, "otlp-http"},    {5514, true, "syslog"},
     {8080, false, "gateway"},   {8222, false, "nats-monitor"}, {8300, false, "peer-listen"},
     {8500, false, "http"},      {8600, true, "dns"},           {8761, false, "eureka"},
-    {9411, false, "zipkin"}};
+    {8848, false, "nacos"},     {9411, false, "zipkin"},       {9848, false, "nacos"}};
 
 /* The usual ports of Node.js's inspector and of LiveReload. */
 #define DEBUGGER_PORTS " 5858 9229 9230 35729 "

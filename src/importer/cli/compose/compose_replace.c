@@ -22,6 +22,7 @@ struct replaceable_product {
     bool is_known_by_port;   /* any image whose main port is `node_port` is this product */
     bool needs_named_client; /* many clients use a protocol that the node does not serve */
     bool keeps_data;
+    const char *obstacle; /* applies to every project */
 };
 
 /* clang-format off */
@@ -30,6 +31,8 @@ static const struct replaceable_product PRODUCTS[] = {
     {"Eureka", "?(*[-_/])eureka?(?([-_])@(server|service))", "*", "8761", "registry:eureka",
      {"EUREKA_CLIENT_SERVICEURL_DEFAULTZONE", "${EUREKA_URL}"}, .is_known_by_port = true},
     {"Consul", "?(*/)consul", "8500", "8500", "registry:consul", .keeps_data = true},
+    {"Nacos", "?(*[-_/])?(r)nacos?(-server)", "8848", "8848", "registry:nacos",
+     .obstacle = "its configuration is not copied: export it, and run flotilla import nacos"},
     {"Zipkin", "?(*/)zipkin?(-slim)|*zipkin-server", "9411", "4318", .readers = COLLECTORS},
     {"Jaeger", "*jaegertracing/all-in-one|?(*/)jaeger", "4317|4318|9411", "4318",
      .readers = COLLECTORS, .needs_named_client = true},
@@ -197,6 +200,7 @@ static void draft_services(struct replacement *r, struct compose_service *drafts
                                             drafts[i].original));
         }
     }
+    add_obstacle(r, r->product->obstacle);
     if (r->product->node_port == NULL) {
         add_obstacle(r, compose_import_scrape_targets(r->server, drafts));
     } else if (r->product->needs_named_client && r->references == 0) {
@@ -232,7 +236,7 @@ static void replace_or_report(struct replacement *r)
             compose_add_report_message(
                 server, COMPOSE_BUILT_IN,
                 "a client needs register:NAME in \"needs\" to register under another name than "
-                "that of its service, and key:PREFIX to use Consul's keys");
+                "that of its service, and key:PREFIX to use Consul's keys or to publish to Nacos");
         }
         server->is_replaced = server->is_disabled = true;
     } else {

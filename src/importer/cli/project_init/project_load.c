@@ -85,7 +85,13 @@ static enum err flatten_xml(struct bytes rest, struct key_path *path, struct buf
         const bool is_comment = bytes_has_prefix(rest, BYTES_LITERAL("!--"));
         const bool is_data = bytes_has_prefix(rest, BYTES_LITERAL("![CDATA["));
         struct bytes tag = take_until(&rest, is_comment ? "-->" : (is_data ? "]]>" : ">"));
-        if (tag.len == 0 || strchr("!?", tag.data[0]) != NULL || tag.data[tag.len - 1] == '/') {
+        if (tag.len == 0 || strchr("!?", tag.data[0]) != NULL) {
+            continue;
+        }
+        /* A tag with attributes is a value of its parent. Loggers name their files that way. */
+        const bool has_attributes = path->depth > 0 && bytes_find(tag, '"') < tag.len;
+        TRY(has_attributes ? append_setting(path, tag, to) : ERR_OK);
+        if (tag.data[tag.len - 1] == '/') {
             continue;
         }
         if (tag.data[0] == '/') {

@@ -71,6 +71,8 @@ static void servers_are_recognized_and_kept_by_default(void **state)
         {"'image': 'shop/registry', 'expose': ['8761']", "Eureka"},
         {"'build': {'context': '~/demo-eureka-server'}", "Eureka"},
         {"'image': 'hub:5000/hashicorp/consul:1.20'", "Consul"},
+        {"'image': 'nacos/nacos-server:v3.0.2'", "Nacos"},
+        {"'image': 'shop/nacos-client'", NULL},
         {"'image': 'openzipkin/zipkin-slim@sha256:00'", "Zipkin"},
         {"'image': 'jaegertracing/jaeger:2'", "Jaeger"},
         {"'build': {'context': '~/docker/prometheus'}", "Prometheus"},
@@ -139,6 +141,7 @@ static void an_obstacle_keeps_a_server_unless_it_is_named(void **state)
         {"'j': {'image': 'eureka', 'expose': ['8070']},"
          "'a': {'image': 'x', 'environment': {'E_HOST': 'j'}}",
          "a.env.E_HOST refers"},
+        {"'j': {'image': 'nacos/nacos-server'}, 'a': {'image': 'x'}", "flotilla import nacos"},
         {"'j': {'image': 'prometheus'}, 'a': {'image': 'x'}", "cannot be read"},
     };
     (void)state;
