@@ -122,8 +122,8 @@ function ownWord({ indices, disk, state, wal, logs, memory, scrub, jobs, node })
       [t`Last integrity check`, ago(scrub?.last_pass)], [t`Corruptions found`, count(scrub?.damages)],
       [t`Background jobs`, jobs?.map(job => `${job.name} (${job.waits ? t`queued` : duration(job.ms)})`).join(', ')],
     ])),
-    card(t`Listeners`, facts([['ZooKeeper', node.zookeeper], ['Eureka', node.eureka], ['NATS', node.nats], ['Loki', node.loki], ['Syslog', node.syslog],
-      [t`I/O backend`, node.backend]])),
+    card(t`Listeners`, facts([['ZooKeeper', node.zookeeper], ['Eureka', node.eureka], ['Nacos', node.nacos], ['NATS', node.nats],
+      ['Loki', node.loki], ['Syslog', node.syslog], [t`I/O backend`, node.backend]])),
   ];
 }
 

@@ -126,7 +126,7 @@ def login_needs_a_tokens_secret_with_acls() -> None:
         client.call("HealthCheckRequest")
 
 
-def an_orderly_stop_asks_clients_to_reconnect() -> None:
+def an_orderly_stop_resets_the_connections() -> None:
     with Client(PORT) as client:
         check(CLUSTER.nodes[0].stop() == 0, "the node did not stop cleanly")
         client.next_push("ConnectResetRequest")
@@ -137,7 +137,7 @@ if __name__ == "__main__":
     CASES = [a_client_sets_up_its_connection_and_learns_the_abilities, calls_without_a_set_up_stream_get_301,
              unsupported_requests_name_the_feature, bad_input_names_its_cause_and_keeps_the_connection,
              limits_hold_at_their_value_and_are_named_past_it, login_succeeds_without_acls, login_needs_a_tokens_secret_with_acls,
-             an_orderly_stop_asks_clients_to_reconnect]
+             an_orderly_stop_resets_the_connections]
     with nacos_rig.Cluster(sys.argv[1], 1) as CLUSTER:
         PORT = CLUSTER.nodes[0].nacos
         sys.exit(rig.run_cases([case for case in CASES if case.__name__ in sys.argv[2:] or not sys.argv[2:]]))

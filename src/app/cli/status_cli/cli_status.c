@@ -329,6 +329,7 @@ static const struct listed_door {
     const char *behind;
 } LISTED_DOORS[] = {{"zookeeper", "ZooKeeper", "", ""},
                     {"eureka", "Eureka", "http://", "/eureka"},
+                    {"nacos", "Nacos", "", ""},
                     {"nats", "NATS", "nats://", ""},
                     {"loki", "Loki", "http://", ""}};
 

@@ -178,6 +178,7 @@ static void write_self(const struct status_rows *rows)
     json_out_field_str(out, "backend", rows->status->backend);
     json_out_field_str(out, "zookeeper", rows->cfg->zookeeper_addr);
     json_out_field_str(out, "eureka", rows->cfg->eureka_addr);
+    json_out_field_str(out, "nacos", rows->cfg->nacos_addr);
     json_out_field_str(out, "nats", rows->cfg->nats_addr);
     write_door_addr(out, "loki", &rows->api->loki);
     write_door_addr(out, "syslog", &rows->api->syslog);

@@ -6,6 +6,7 @@
 #include "dev/dev_priv.h"
 #include "log/log.h"
 #include "mem/mem.h"
+#include "nacos/nacos.h"
 #include "net/net.h"
 #include "ports/ports.h"
 #include "secret/secret.h"
@@ -25,6 +26,7 @@ enum {
     PORT_ZOOKEEPER_KNOWN = 2181, /* with the default base: where its clients look */
     PORT_EUREKA = 261,
     PORT_EUREKA_KNOWN = 8761, /* likewise */
+    PORT_NACOS_KNOWN = 8848,
     PORT_DNS = 400,
     PORT_DNS_KNOWN = 8600, /* likewise */
     PORT_NATS = 122,
@@ -78,6 +80,9 @@ static const struct flag FLAGS[] = {
      "8000, with ZooKeeper at 2181, Eureka at 8761, DNS at 8600, NATS at 4222, Loki at 3100, "
      "syslog at 5514, OTLP at 4317 and 4318, Zipkin at 9411, services from 20000)",
      offsetof(struct dev_options, port_base)},
+    {"nacos-port", FLAG_NUMBER, "N",
+     "Nacos port of the first node, with gRPC at N+1000 (default 8848; with --port-base, none)",
+     offsetof(struct dev_options, nacos_port)},
     {"io-backend", FLAG_TEXT, "auto|uring|epoll", "I/O backend (default auto)",
      offsetof(struct dev_options, loop)},
     FLAG_ALIAS("loop", "io-backend"),
@@ -103,6 +108,9 @@ enum err dev_check(const struct dev_options *options, struct err_note *note)
     }
     if (options->port_base < 1024 || options->port_base > 60000) {
         return err_note_set(note, ERR_BAD_INPUT, "--port-base must be between 1024 and 60000");
+    }
+    if (options->nacos_port != 0 && (options->nacos_port < 1024 || options->nacos_port > 60000)) {
+        return err_note_set(note, ERR_BAD_INPUT, "--nacos-port must be between 1024 and 60000");
     }
     enum log_level level = LOG_LEVEL_INFO;
     if (log_level_parse(bytes_of_str(options->log_level), &level) != ERR_OK) {
@@ -209,6 +217,22 @@ static void choose_if_free(char dest[DEV_ADDR_MAX], unsigned first, bool has_udp
     }
 }
 
+/* Nacos needs two ports that lie 1000 apart, which the range of a --port-base does not have. */
+static void choose_nacos_ports(const struct dev_options *options, char dest[DEV_ADDR_MAX],
+                               uint32_t number)
+{
+    const unsigned first = options->nacos_port != 0          ? (unsigned)options->nacos_port
+                           : options->port_base == PORT_BASE ? PORT_NACOS_KNOWN
+                                                             : 0;
+    memcpy(dest, "off", sizeof("off"));
+    if (first != 0) {
+        choose_if_free(dest, first + NACOS_GRPC_PORT_OFFSET, false, "Nacos gRPC port", number);
+    }
+    if (strcmp(dest, "off") != 0) {
+        choose_if_free(dest, first, false, "Nacos port", number);
+    }
+}
+
 static enum err choose_place(struct dev *dev, uint32_t number, struct err_note *note)
 {
     struct dev_place *place = &dev->places[number];
@@ -239,6 +263,7 @@ static enum err choose_place(struct dev *dev, uint32_t number, struct err_note *
         unsigned first = (unsigned)dev->options.port_base;
         choose_if_free(place->eureka, first == PORT_BASE ? PORT_EUREKA_KNOWN : first + PORT_EUREKA,
                        false, "Eureka port", number);
+        choose_nacos_ports(&dev->options, place->nacos, number);
         choose_if_free(place->dns, first == PORT_BASE ? PORT_DNS_KNOWN : first + PORT_DNS, true,
                        "DNS port", number);
         choose_if_free(place->nats, first == PORT_BASE ? PORT_NATS_KNOWN : first + PORT_NATS, false,

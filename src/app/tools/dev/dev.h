@@ -23,6 +23,7 @@ struct dev_options {
      * 261, DNS 400, NATS 122, NATS monitoring 222, Loki 103, syslog 414, OTLP 317 and 318, Zipkin
      * 315, services 1 to 79. */
     uint64_t port_base;
+    uint64_t nacos_port; /* of the first node; 0 if not set */
     const char *loop;
     const char *log_level;
     uint64_t io_threads;

@@ -90,6 +90,9 @@ enum err dev_child_node(struct dev *dev, uint32_t number, struct err_note *note)
     add(child, "--zipkin=%s", place->zipkin);
     add(child, "--peer-listen=%s", place->peer);
     add(child, "--peers=%s", peers);
+    if (strcmp(place->nacos, "off") != 0) {
+        add(child, "--nacos=%s", place->nacos);
+    }
     if (dev->options.https) {
         add(child, "--gateway-tls=%s", place->gateway_tls);
     }

@@ -150,18 +150,18 @@ static void show_places(struct dev *dev, int leader)
                  "\n",
                  seconds_since(dev->began_at), dev->node_count, dev->node_count == 1 ? "" : "s",
                  leader + 1);
-    (void)printf("  %-6s %-24s %-23s %-16s %-16s %-16s %-16s %-16s %s\n", "node",
-                 "HTTP API and Consul API", "gateway", "ZooKeeper", "Eureka", "DNS", "NATS", "Loki",
-                 "data");
+    (void)printf("  %-6s %-24s %-23s %-16s %-16s %-16s %-16s %-16s %-16s %s\n", "node",
+                 "HTTP API and Consul API", "gateway", "ZooKeeper", "Eureka", "Nacos", "DNS",
+                 "NATS", "Loki", "data");
     for (uint32_t i = 0; i < dev->node_count; i++) {
         const struct dev_place *place = &dev->places[i];
         char http[DEV_ADDR_MAX + 8];
         char gateway[DEV_ADDR_MAX + 8];
         (void)snprintf(http, sizeof(http), "http://%s", place->http);
         (void)snprintf(gateway, sizeof(gateway), "http://%s", place->gateway);
-        (void)printf("  n%-5u %-24s %-23s %-16s %-16s %-16s %-16s %-16s %s\n", i + 1, http, gateway,
-                     place->zookeeper, place->eureka, place->dns, place->nats, place->loki,
-                     place->dir);
+        (void)printf("  n%-5u %-24s %-23s %-16s %-16s %-16s %-16s %-16s %-16s %s\n", i + 1, http,
+                     gateway, place->zookeeper, place->eureka, place->nacos, place->dns,
+                     place->nats, place->loki, place->dir);
     }
     (void)printf("\n"
                  "Web console: http://%s/ui\n"

@@ -37,6 +37,7 @@ struct dev_place {
     char gateway_tls[DEV_ADDR_MAX];
     char zookeeper[DEV_ADDR_MAX];
     char eureka[DEV_ADDR_MAX];       /* address, or "off" */
+    char nacos[DEV_ADDR_MAX];        /* address, or "off" */
     char dns[DEV_ADDR_MAX];          /* address, or "off" */
     char nats[DEV_ADDR_MAX];         /* address, or "off" */
     char nats_monitor[DEV_ADDR_MAX]; /* address, or "off" */

@@ -22,7 +22,7 @@
 enum {
     DOCTOR_TEXT_MAX = 384,
     DOCTOR_NAME_MAX = 64,
-    DOCTOR_PORTS_MAX = 16,
+    DOCTOR_PORTS_MAX = 32, /* above the number of all listeners */
     DOCTOR_MEMBERS_MAX = 32,
     DOCTOR_CERTIFICATES_MAX = TLS_CERTIFICATES_MAX,
     DOCTOR_PROBLEMS_MAX = 128, /* further problems are only counted */

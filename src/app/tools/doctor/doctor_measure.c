@@ -41,15 +41,16 @@ struct measurement_context {
 
 /* ---- ports ----------------------------------------------------------------------------------- */
 
-static bool is_listener_disabled(const struct measurement_context *e, const char *name)
+/* Returns the address that was in use when the node started without this listener, or NULL. */
+static const char *find_yielded_address(const struct measurement_context *e, const char *name)
 {
     const json_t *listeners = json_object_get(json_object_get(e->status, "node"), "doors_left_out");
     for (size_t i = 0; i < json_array_size(listeners); i++) {
         if (strcmp(client_text(json_array_get(listeners, i), "door"), name) == 0) {
-            return true;
+            return client_text(json_array_get(listeners, i), "address");
         }
     }
-    return false;
+    return NULL;
 }
 
 static void probe_listener_port(const struct measurement_context *e,
@@ -60,7 +61,7 @@ static void probe_listener_port(const struct measurement_context *e,
     struct ports_holder holder = {.pid = 0};
     struct err_note note = {{0}};
     int udp = -1;
-    bool left_out = is_listener_disabled(e, listener->row->name);
+    const char *yielded = find_yielded_address(e, listener->row->name);
     port->err = net_settle(&addr, &note);
     if (port->err == ERR_OK && (listener->row->traits & LISTENER_UDP) != 0) {
         port->err = net_udp_bind(&addr, &udp, &note);
@@ -73,11 +74,11 @@ static void probe_listener_port(const struct measurement_context *e,
                        holder.name);
     }
     bool is_own_port =
-        e->status != NULL ? !left_out : holder.pid != 0 && holder.pid == e->facts->pid;
+        e->status != NULL ? yielded == NULL : holder.pid != 0 && holder.pid == e->facts->pid;
     if (is_own_port && (port->err == ERR_IN_USE || port->err == ERR_DENIED)) {
         port->err = ERR_OK;
-    } else if (left_out && port->err == ERR_OK) {
-        port->err = ERR_CLOSED;
+    } else if (yielded != NULL && strcmp(yielded, port->addr) == 0 && port->err == ERR_OK) {
+        port->err = ERR_CLOSED; /* not for the other port of a listener that has two */
     }
 }
 

@@ -224,10 +224,10 @@ static bool require_connection(struct nacos_call *call)
     return false;
 }
 
-static void run_admitted_call(const struct web_ask *ask)
+static void run_admitted_call(const struct web_ask *request)
 {
-    struct nacos_call *call = nacos_call_of(ask->http);
-    call->ask = *ask;
+    struct nacos_call *call = nacos_call_of(request->http);
+    call->ask = *request;
     if (!call->is_grpc) {
         call->handler->handle(call);
         return;
@@ -239,7 +239,7 @@ static void run_admitted_call(const struct web_ask *ask)
     struct err_note note;
     enum err err = nacos_json_parse(call->envelope.body, &root, &note);
     if (err == ERR_OK) {
-        err = nacos_params_from_json(root, ask->http->arena, &call->params, &note);
+        err = nacos_params_from_json(root, request->http->arena, &call->params, &note);
     }
     if (err != ERR_OK) {
         nacos_fail(call, NACOS_INVALID_PARAM, "%s: %s", call->handler->request_type, note.text);

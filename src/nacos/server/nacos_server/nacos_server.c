@@ -75,7 +75,7 @@ static const struct settings_section SECTIONS[] = {
 /* Each flag has two rows: its HTTP port and its gRPC port. */
 static const struct listener_spec LISTENERS[] = {
     {210, "nacos", PLAN(addr), LISTENER_API | LISTENER_YIELDS, PLAN(is_auto),
-     .published = offsetof(struct node_cfg, nacos_addr)},
+     .published = offsetof(struct node_cfg, nacos_addr), .probed = yield_both_ports_or_none},
     {211, "nacos", PLAN(grpc), LISTENER_API | LISTENER_YIELDS, PLAN(is_auto), .probed = yield_both_ports_or_none},
     {112, "nacos-tls", PLAN(secure), .traits = LISTENER_API | LISTENER_TLS},
     {113, "nacos-tls", PLAN(secure_grpc), .traits = LISTENER_API | LISTENER_TLS},
