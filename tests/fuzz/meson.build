@@ -45,6 +45,7 @@ fuzz_targets = [
   ['instance', 'discovery', [node_dep], 'instance'],
   ['dns_override', 'discovery', [serve_dep], 'dns_override', 'dnsmsg'],
   ['eureka', 'discovery', [serve_dep], 'eureka'],
+  ['nacos', 'nacos', [serve_dep], 'nacos'],
   ['jetstream', 'queue', [serve_dep, declare_dependency(link_args: '-Wl,--wrap=node_level,--wrap=node_config')], 'jetstream'],
   ['nats', 'queue', [serve_dep, declare_dependency(sources: files('../lib/mem_node.c'))], 'nats', 'natsmsg'],
   ['archive', 'format', [io_dep], 'archive'],
@@ -80,7 +81,7 @@ endif
 fuzz_seconds = {'native_histogram': 1, 'request_pack': 1, 'dns_override': 1, 'addr_template': 1, 'agent_store': 1, 'rule_file': 1, 'scrape_config': 1, 'trace': 1, 'spans': 2, 'grpc_server': 2, 'pipeline': 2, 'archive': 2, 'artifact': 1, 'blocks': 2, 'part': 2, 'series_block': 1, 'jetstream': 2, 'nats_archive': 1, 'natsmsg': 2, 'websocket': 1, 'static_site': 1, 'nats_conf': 2, 'logql': 1}
 fuzz_seconds += {'partial_result': 1, 'series_query': 1}
 fuzz_seconds += {'smtp': 1, 'gitignore': 1, 'context': 1, 'ssh_session': 1}
-fuzz_seconds += {'nacos_export': 1, 'alert_journal': 1, 'volume_unpack': 2, 'layers_filter': 2}
+fuzz_seconds += {'nacos': 1, 'nacos_export': 1, 'alert_journal': 1, 'volume_unpack': 2, 'layers_filter': 2}
 
 fuzz_runner = find_program('run')
 replay_lib = static_library('replay', 'replay.c', dependencies: base_dep, include_directories: test_lib_inc)
