@@ -3,7 +3,7 @@
  * The encoding is detected from the first bytes (RFC 3629, section 6; RFC 2781, section 4.3).
  * Single-byte encodings cannot be distinguished from each other, so they are rejected rather than
  * guessed. */
-#include "text/text.h"
+#include "text/utf8.h"
 
 /* Validates the byte sequence according to the table in RFC 3629, section 4. */
 size_t text_letter_len(struct bytes text)
@@ -26,6 +26,35 @@ size_t text_letter_len(struct bytes text)
     bool bad = (at[0] == 0xe0 && at[1] < 0xa0) || (at[0] == 0xed && at[1] > 0x9f) ||
                (at[0] == 0xf0 && at[1] < 0x90) || (at[0] == 0xf4 && at[1] > 0x8f);
     return bad ? 0 : len;
+}
+
+size_t text_utf8_prefix_len(struct bytes text)
+{
+    size_t at = 0;
+    for (size_t len = 1; at < text.len && len > 0; at += len) {
+        if (text.len - at >= 8 && (get_u64(text.data + at) & 0x8080808080808080U) == 0) {
+            len = 8;
+        } else {
+            len = text.data[at] < 0x80 ? 1 : text_letter_len(bytes_from(text, at));
+        }
+    }
+    return at;
+}
+
+bool text_is_plain_utf8(struct bytes data)
+{
+    return text_is_utf8(data) && bytes_find(data, 0) == data.len &&
+           !bytes_has_prefix(data, BYTES_LITERAL("\xef\xbb\xbf"));
+}
+
+uint32_t text_code_point(struct bytes character)
+{
+    const size_t len = character.len;
+    uint32_t code = len == 1 ? character.data[0] : character.data[0] & (0x7fU >> len);
+    for (size_t i = 1; i < len; i++) {
+        code = code << 6 | (character.data[i] & 0x3fU);
+    }
+    return code;
 }
 
 static enum err validate_utf8(struct bytes text, struct text_place *ret_bad)

@@ -208,11 +208,11 @@ def refusals_have_their_reason():
 
 
 def what_a_terminal_obeys_is_escaped_in_json_and_names_keep_their_letters():
-    make(THEIRS, "订单", description="\x9b\u202e")
-    store(THEIRS, "订单.a", "", headers={"K": "\x9b\u202e"})
+    make(THEIRS, "订单", description="\x9b\u202e\u061c")
+    store(THEIRS, "订单.a", "", headers={"K": "\x9b\u202e\u061c"})
     has(run(*importing("订单")), "订单: 1 message,")
     for verb in ("info", "peek"):
-        has(run("queue", verb, "订单", "--json"), '"\\u009b\\u202e"', "订单")
+        has(run("queue", verb, "订单", "--json"), '"\\u009b\\u202e\\u061c"', "订单")
 
 
 def only_a_stream_says_that_a_message_is_stored():

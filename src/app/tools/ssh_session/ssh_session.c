@@ -8,6 +8,7 @@
 #include "process/process.h"
 #include "process/program.h"
 #include "resolver/reach.h"
+#include "text/quote.h"
 #include "text/text.h"
 
 #include <errno.h>
@@ -47,16 +48,6 @@ enum root_access {
     ROOT_BY_SUDO,
     ROOT_BY_SUDO_WITH_PASSWORD
 };
-
-static void append_quoted(struct buf *to, struct bytes word)
-{
-    CHECK_OK(buf_printf(to, "'"));
-    for (size_t i = 0; i < word.len; i++) {
-        CHECK_OK(buf_append(to, word.data[i] == '\'' ? BYTES_LITERAL("'\\''")
-                                                     : bytes_of(word.data + i, 1)));
-    }
-    CHECK_OK(buf_printf(to, "' "));
-}
 
 /* A failed write shows as a lost connection when the result is read. */
 static void send_bytes(const struct ssh_session *session, struct bytes bytes)
@@ -216,8 +207,8 @@ static enum err become_root_with_password(struct ssh_session *session, struct er
     bool is_accepted = isatty(STDIN_FILENO) == 1 && typed_read(question, &password) == ERR_OK;
     const struct bytes typed = bytes_of(password.data, bytes_find(buf_bytes(&password), '\n'));
     CHECK_OK(buf_printf(&line, "printf '%%s\\n' "));
-    append_quoted(&line, typed);
-    CHECK_OK(buf_printf(&line, "| " SUDO_PASSWORD " true; code=$?"));
+    CHECK_OK(text_append_shell_word(typed, &line));
+    CHECK_OK(buf_printf(&line, " | " SUDO_PASSWORD " true; code=$?"));
     is_accepted =
         is_accepted && evaluate_line(session, buf_bytes(&line)) && session->exit_code == 0;
     if (is_accepted) {
@@ -288,7 +279,8 @@ void ssh_session_send(struct ssh_session *session, const char *const *args, stru
     struct buf script;
     buf_init(&script, SIZE_MAX);
     for (; *args != NULL; args++) {
-        append_quoted(&script, bytes_of_str(*args));
+        CHECK_OK(text_append_shell_word(bytes_of_str(*args), &script));
+        CHECK_OK(buf_printf(&script, " "));
     }
     (void)snprintf(before, sizeof(before), "run %zu ", input.len);
     send_encoded(session, before, buf_bytes(&script), "");

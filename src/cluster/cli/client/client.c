@@ -9,7 +9,7 @@
 #include "ports/ports.h"
 #include "secret/secret.h"
 #include "systemd_unit/systemd_unit.h"
-#include "text/text.h"
+#include "text/utf8.h"
 #include "token_cache/token_cache_denials.h"
 
 #include <errno.h>
@@ -94,9 +94,7 @@ bool client_put_json(struct bytes text)
         const uint8_t *at = text.data;
         size_t len = text_letter_len(text);
         if (len > 1 && text_shown_len(text) == 0) {
-            unsigned letter =
-                len == 2 ? at[1] : (at[0] & 0xfu) << 12 | (at[1] & 0x3fu) << 6 | (at[2] & 0x3fu);
-            ok = printf("\\u%04x", letter) > 0;
+            ok = printf("\\u%04x", text_code_point(bytes_of(at, len))) > 0;
         } else {
             len = len > 0 ? len : 1;
             while (len < text.len && at[len] < 0x80) {

@@ -2,6 +2,7 @@
 #include "problem/problem.h"
 
 #include "map/map.h"
+#include "text/quote.h"
 #include "text/text.h"
 
 const struct problem_code_definition PROBLEM_KINDS[PROBLEM_CODE_COUNT] = {
@@ -63,32 +64,6 @@ static bool has_suffix(struct bytes name, struct bytes suffix)
     return name.len >= suffix.len && bytes_eq(bytes_from(name, name.len - suffix.len), suffix);
 }
 
-static bool is_shell_safe(struct bytes text)
-{
-    for (size_t i = 0; i < text.len; i++) {
-        const uint8_t lower = text.data[i] | 0x20;
-        if ((lower < 'a' || lower > 'z') && !text_is_digit(text.data[i]) &&
-            memchr("-_./:@", text.data[i], 6) == NULL) {
-            return false;
-        }
-    }
-    return true;
-}
-
-/* Clients choose the names, and an operator pastes the command into a shell. */
-static enum err append_shell_quoted(struct bytes text, struct buf *to)
-{
-    if (is_shell_safe(text)) {
-        return buf_append(to, text);
-    }
-    TRY(buf_append(to, BYTES_LITERAL("'")));
-    for (size_t i = 0; i < text.len; i++) {
-        TRY(buf_append(to,
-                       text.data[i] == '\'' ? BYTES_LITERAL("'\\''") : bytes_of(text.data + i, 1)));
-    }
-    return buf_append(to, BYTES_LITERAL("'"));
-}
-
 static enum err append_problem_param(const struct problem *problem, struct bytes name,
                                      bool is_in_command, struct buf *to)
 {
@@ -98,7 +73,8 @@ static enum err append_problem_param(const struct problem *problem, struct bytes
         {86400000, " days"}, {3600000, " h"}, {60000, " min"}, {1000, " s"}, {1, " ms"}};
     static const struct display_unit PLAIN[] = {{1, ""}};
     if (bytes_eq_str(name, "subject")) {
-        return is_in_command ? append_shell_quoted(problem->subject, to)
+        /* Clients choose the names, and an operator pastes the command into a shell. */
+        return is_in_command ? text_append_shell_word(problem->subject, to)
                              : buf_append(to, problem->subject);
     }
     if (bytes_eq_str(name, "part")) {

@@ -1,11 +1,8 @@
 /* Parses the strings, numbers and booleans of filter expressions, which use Go's syntax. */
 #include "filter/filter_priv.h"
 
+#include "text/quote.h"
 #include "text/text.h"
-
-enum {
-    CODE_POINT_MAX = 0x10ffff
-};
 
 size_t filter_string_end(struct bytes text, size_t at)
 {
@@ -62,34 +59,6 @@ bool filter_truth(struct bytes text, bool *ret_truth)
     return false;
 }
 
-/* Decodes one escape sequence into `to`. `rest` is the text after the backslash. Returns the number
- * of bytes of `rest` consumed, or 0 if the escape is invalid. */
-static size_t decode_escape(struct bytes rest, struct buf *to)
-{
-    static const char named[] = "a\ab\bf\fn\nr\rt\tv\v\\\\\"\"";
-    uint8_t first = rest.data[0];
-    for (size_t i = 0; named[i] != '\0'; i += 2) {
-        if (first == (uint8_t)named[i]) {
-            to->data[to->len++] = (uint8_t)named[i + 1];
-            return 1;
-        }
-    }
-    bool is_letter = first == 'u' || first == 'U';
-    bool is_octal = !is_letter && first != 'x';
-    size_t len = !is_letter ? 3 : first == 'u' ? 5 : 9;
-    uint64_t code = 0;
-    if (rest.len < len || read_digits(bytes_from(bytes_of(rest.data, len), is_octal ? 0 : 1),
-                                      is_octal ? 8 : 16, &code) != ERR_OK) {
-        return 0;
-    }
-    if (!is_letter) {
-        to->data[to->len++] = (uint8_t)code;
-        return code <= UINT8_MAX ? len : 0;
-    }
-    bool is_valid = code <= CODE_POINT_MAX && (code < 0xd800 || code > 0xdfff);
-    return is_valid && text_append_utf8((uint32_t)code, to) == ERR_OK ? len : 0;
-}
-
 bool filter_unescape(struct bytes text, uint8_t *dest, struct bytes *ret_text)
 {
     /* The buffer never needs to grow, because no escape decodes to more bytes than its own
@@ -101,8 +70,7 @@ bool filter_unescape(struct bytes text, uint8_t *dest, struct bytes *ret_text)
             dest[to.len++] = c;
             continue;
         }
-        size_t len =
-            c == '\\' && at + 1 < text.len ? decode_escape(bytes_from(text, at + 1), &to) : 0;
+        size_t len = c == '\\' ? text_decode_go_escape(bytes_from(text, at + 1), &to) : 0;
         if (len == 0) {
             return false;
         }

@@ -4,8 +4,8 @@
  * three. */
 #include "eureka/eureka_instance.h"
 
-#include "text/text.h"
 #include "text/url.h"
+#include "text/utf8.h"
 
 #define EMPTY_MAP "java.util.Collections$EmptyMap"
 
@@ -213,16 +213,6 @@ void eureka_write_json_instance(struct json_out *out, const struct eureka_instan
 
 /* ---- XML ------------------------------------------------------------------------------------- */
 
-/* Decodes the UTF-8 character of `len` bytes at the start of `text` into a code point. */
-static uint32_t decode_utf8_char(struct bytes text, size_t len)
-{
-    uint32_t letter = len == 1 ? text.data[0] : text.data[0] & (0x7fu >> len);
-    for (size_t i = 1; i < len; i++) {
-        letter = letter << 6 | (text.data[i] & 0x3fu);
-    }
-    return letter;
-}
-
 /* Returns the XML escape for a code point, or NULL if it needs no escape. Most control characters
  * become U+FFFD, because XML 1.0 cannot represent them (section 2.2). */
 static const char *xml_escape_for(uint32_t letter)
@@ -253,7 +243,7 @@ static void emit_escaped(struct writer *w, struct bytes text)
     while (at < text.len) {
         size_t len = text.data[at] < 0x80 ? 1 : text_letter_len(bytes_from(text, at));
         const char *escape =
-            xml_escape_for(len == 0 ? 0 : decode_utf8_char(bytes_from(text, at), len));
+            xml_escape_for(len == 0 ? 0 : text_code_point(bytes_of(text.data + at, len)));
         if (escape == NULL) {
             at += len;
             continue;
@@ -291,7 +281,7 @@ static void emit_escaped_xml_name(struct writer *w, struct bytes key)
 {
     for (size_t at = 0, len = 0; at < key.len; at += len == 0 ? 1 : len) {
         len = text_letter_len(bytes_from(key, at));
-        uint32_t letter = len == 0 ? 0xfffd : decode_utf8_char(bytes_from(key, at), len);
+        uint32_t letter = len == 0 ? 0xfffd : text_code_point(bytes_of(key.data + at, len));
         if (letter == '_' || letter == '$') {
             emit_text(w, letter == '_' ? "__" : "_-");
         } else if (is_xml_name_char(letter, at == 0)) {

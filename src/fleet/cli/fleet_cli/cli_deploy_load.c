@@ -1,5 +1,6 @@
 /* Reads the service file of `flotilla deploy`, and resolves each service to the JSON object that a
  * node receives. */
+#include "bytes/buf_local.h"
 #include "cli_common/cli_project.h"
 #include "file/file.h"
 #include "fleet_cli/cli_deploy.h"
@@ -7,6 +8,7 @@
 #include "manifest/manifest_project.h"
 #include "manifest/manifest_show.h"
 #include "service_file/dotenv.h"
+#include "text/utf8.h"
 #include "zoneinfo/zoneinfo.h"
 #include "json/json_out.h"
 
@@ -28,21 +30,16 @@ bool cli_deploy_resolve_path(const struct deploy_command *d, struct bytes path, 
  * JSON allows unescaped, and does not know surrogate pairs. */
 static enum err write_json_for_yaml(const json_t *json, struct buf *to)
 {
-    struct buf plain;
-    buf_init(&plain, DEPLOY_FILE_MAX);
-    enum err err = json_in_write(json, &plain);
-    for (struct bytes rest = buf_bytes(&plain); err == ERR_OK && rest.len > 0;) {
-        const size_t len = max_u64(text_letter_len(rest), 1);
-        unsigned letter = len == 1 ? rest.data[0] : rest.data[0] & (0xffU >> (len + 1));
-        for (size_t i = 1; i < len; i++) {
-            letter = letter << 6 | (rest.data[i] & 0x3fU);
-        }
-        err = letter >= 0x7f && letter <= 0xffff ? buf_printf(to, "\\u%04x", letter)
-                                                 : buf_append(to, bytes_of(rest.data, len));
-        rest = bytes_from(rest, len);
+    BUF_LOCAL(plain, DEPLOY_FILE_MAX);
+    TRY(json_in_write(json, &plain));
+    for (struct bytes rest = buf_bytes(&plain); rest.len > 0;) {
+        const struct bytes character = bytes_of(rest.data, max_u64(text_letter_len(rest), 1));
+        const uint32_t code = text_code_point(character);
+        TRY(code >= 0x7f && code <= 0xffff ? buf_printf(to, "\\u%04x", code)
+                                           : buf_append(to, character));
+        rest = bytes_from(rest, character.len);
     }
-    buf_done(&plain);
-    return err;
+    return ERR_OK;
 }
 
 int cli_deploy_request_body(const struct deploy_command *d,

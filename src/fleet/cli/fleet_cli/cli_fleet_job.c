@@ -4,6 +4,7 @@
 #include "fleet_cli/fleet_cli.h"
 #include "grid/grid.h"
 #include "json_in/json_in.h"
+#include "text/utf8.h"
 #include "json/json_out.h"
 
 #include <stdio.h>
@@ -125,10 +126,7 @@ static int run_job_with_args(const struct cli_work *work, char *const *args, int
     bool is_text = true;
     for (int i = 0; i < count; i++) {
         const struct bytes arg = bytes_of_str(args[i]);
-        for (size_t at = 0, len = 1; at < arg.len && is_text; at += len) {
-            len = text_letter_len(bytes_from(arg, at));
-            is_text = len > 0;
-        }
+        is_text = is_text && text_is_utf8(arg);
         json_out_bytes(&out, arg);
     }
     json_out_array_end(&out);

@@ -7,7 +7,7 @@
 
 #include "mem/mem.h"
 #include "regex/regex_priv.h"
-#include "text/text.h"
+#include "text/utf8.h"
 
 #include <ctype.h>
 
@@ -132,20 +132,6 @@ static enum err compile_go_pattern(struct regex_go *regex, bool is_automaton, st
     return err;
 }
 
-/* Returns the length of the longest prefix of `text` that is valid UTF-8. */
-static size_t valid_utf8_prefix_len(struct bytes text)
-{
-    size_t at = 0;
-    for (size_t len = 1; at < text.len && len > 0; at += len) {
-        if (text.len - at >= 8 && (get_u64(text.data + at) & 0x8080808080808080U) == 0) {
-            len = 8;
-        } else {
-            len = text.data[at] < 0x80 ? 1 : text_letter_len(bytes_from(text, at));
-        }
-    }
-    return at;
-}
-
 static struct regex_go *regex_go_alloc(struct bytes pattern, enum regex_go_match_mode mode)
 {
     struct regex_go *regex = mem_alloc(sizeof(*regex));
@@ -204,8 +190,7 @@ enum err regex_go_new(struct bytes pattern, enum regex_go_match_mode mode,
     struct regex_go *regex = regex_go_alloc(pattern, mode);
     struct regex_alternation alternation = {0};
     const bool is_list = mode != REGEX_GO_PLAIN && regex_find_alternation(pattern, &alternation);
-    const bool is_set = is_list && mode == REGEX_GO_WHOLE &&
-                        valid_utf8_prefix_len(pattern) == pattern.len &&
+    const bool is_set = is_list && mode == REGEX_GO_WHOLE && text_is_utf8(pattern) &&
                         regex_literal_set_init(&alternation, &regex->set);
     enum err err = ERR_OK;
     if (pattern.len <= REGEX_GO_PATTERN_MAX) {
@@ -291,7 +276,7 @@ static enum err set_search_text_as_valid_utf8(struct regex_go *regex, struct byt
 {
     buf_recycle(&regex->repaired, REPAIRED_KEPT);
     struct writer out = writer_of(&regex->repaired);
-    for (size_t len; (len = valid_utf8_prefix_len(text)) < text.len;
+    for (size_t len; (len = text_utf8_prefix_len(text)) < text.len;
          text = bytes_from(text, len + 1)) {
         write_raw(&out, bytes_of(text.data, len));
         write_raw(&out, BYTES_LITERAL("\xef\xbf\xbd"));

@@ -1,5 +1,7 @@
 /* Translates the volumes, bind mounts, configs and secrets of a Compose service. */
+#include "bytes/buf_local.h"
 #include "compose/compose_priv.h"
+#include "text/quote.h"
 
 #include <fnmatch.h>
 
@@ -47,21 +49,9 @@ const char *compose_add_file(struct compose_service *service, const char *name, 
 
 const char *compose_shell_quote(struct compose_project *project, const char *text)
 {
-    static const char PLAIN[] =
-        "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789./_-";
-    if (text[0] != '\0' && text[strspn(text, PLAIN)] == '\0') {
-        return text;
-    }
-    struct buf quoted;
-    buf_init(&quoted, 4 * strlen(text) + 1);
-    struct writer w = writer_of(&quoted);
-    for (const char *at = text; *at != '\0'; at++) {
-        write_raw(&w, *at == '\'' ? BYTES_LITERAL("'\\''") : bytes_of(at, 1));
-    }
-    write_u8(&w, 0);
-    const char *word = compose_sprintf(project, "'%s'", quoted.data);
-    buf_done(&quoted);
-    return word;
+    BUF_LOCAL(word, SIZE_MAX);
+    CHECK_OK(text_append_shell_word(bytes_of_str(text), &word));
+    return compose_sprintf(project, "%.*s", BYTES_PRINT(buf_bytes(&word)));
 }
 
 /* Compose has made every path absolute, so "../conf" cannot be told from a path of the host. A path

@@ -1,7 +1,7 @@
 /* Writes a JSON tree as YAML for people to read and edit. */
 #include "compose/compose_priv.h"
 
-#include "text/text.h"
+#include "text/utf8.h"
 
 #include <stdio.h>
 
@@ -20,16 +20,6 @@ static bool is_plain_yaml_scalar(struct bytes text)
            !bytes_eq_nocase(text, BYTES_LITERAL("null"));
 }
 
-/* Returns the code point of a valid UTF-8 character. */
-static unsigned code_point(struct bytes letter)
-{
-    unsigned code = letter.len == 1 ? letter.data[0] : letter.data[0] & (0x7fU >> letter.len);
-    for (size_t i = 1; i < letter.len; i++) {
-        code = code << 6 | (letter.data[i] & 0x3fU);
-    }
-    return code;
-}
-
 /* `text` is valid UTF-8 and ends with a zero byte, like every string of jansson. */
 static void write_scalar(struct writer *w, struct bytes text)
 {
@@ -40,7 +30,7 @@ static void write_scalar(struct writer *w, struct bytes text)
     write_u8(w, '"');
     while (text.len > 0) {
         const struct bytes letter = bytes_of(text.data, max_u64(text_letter_len(text), 1));
-        const unsigned code = code_point(letter);
+        const unsigned code = text_code_point(letter);
         /* YAML reads U+2028 and U+2029 as line breaks, and forbids the other three. */
         const bool is_special =
             code == 0x2028 || code == 0x2029 || code == 0xfeff || code == 0xfffe || code == 0xffff;

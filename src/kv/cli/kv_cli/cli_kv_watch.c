@@ -8,7 +8,7 @@
 #include "map/map.h"
 #include "mem/mem.h"
 #include "process/process.h"
-#include "text/text.h"
+#include "text/utf8.h"
 #include "json/json_out.h"
 
 #include <stdio.h>
@@ -50,17 +50,6 @@ static bool watched_key_eq(const struct map_node *node, const void *key)
 
 /* ---- output ---------------------------------------------------------------------------------- */
 
-static bool is_utf8_text(struct bytes value)
-{
-    struct text_place place;
-    struct bytes text;
-    struct buf scratch;
-    buf_init(&scratch, 1);
-    bool is = text_to_utf8(value, &scratch, &text, &place) == ERR_OK && text.len == value.len;
-    buf_done(&scratch);
-    return is;
-}
-
 static void format_change_json(struct json_out *out, const struct cli_kv_row *row, bool deleted)
 {
     json_out_object(out);
@@ -83,7 +72,7 @@ static enum err format_change_text(struct buf *line, struct json_out *out,
     enum err err = buf_append(line, deleted ? BYTES_LITERAL("deleted ") : BYTES_LITERAL("put "));
     json_out_bytes(out, row->key);
     if (err == ERR_OK && !deleted) {
-        bool text = is_utf8_text(row->value);
+        bool text = text_is_plain_utf8(row->value);
         err = buf_append(line, text ? BYTES_LITERAL(" ") : BYTES_LITERAL(" base64 "));
         if (text) {
             json_out_bytes(out, row->value);

@@ -11,7 +11,7 @@
 #include "kv_api/api_config.h"
 #include "clk/clk_now.h"
 #include "json_in/json_in.h"
-#include "text/text.h"
+#include "text/utf8.h"
 #include "web/web_json.h"
 #include "web_instances/web_instances.h"
 
@@ -21,17 +21,6 @@ enum {
 
 /* ---- shared helpers -------------------------------------------------------------------------- */
 
-static bool is_plain_text(struct bytes data)
-{
-    struct buf scratch;
-    struct bytes text;
-    struct text_place bad;
-    buf_init(&scratch, 1);
-    bool is_text = text_to_utf8(data, &scratch, &text, &bad) == ERR_OK && text.len == data.len;
-    buf_done(&scratch);
-    return is_text;
-}
-
 void api_config_write_value(struct json_out *out, const char *name,
                             const struct shared_config_value *value)
 {
@@ -39,7 +28,7 @@ void api_config_write_value(struct json_out *out, const char *name,
     json_out_key(out, name);
     if (!value->exists) {
         json_out_null(out);
-    } else if (fits && is_plain_text(value->data)) {
+    } else if (fits && text_is_plain_utf8(value->data)) {
         json_out_bytes(out, value->data);
     } else {
         json_out_object(out);

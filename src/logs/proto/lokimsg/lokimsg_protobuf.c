@@ -7,6 +7,7 @@
 #include "lokimsg/lokimsg_priv.h"
 
 #include "protobuf/protobuf.h"
+#include "text/quote.h"
 #include "text/text.h"
 
 enum {
@@ -44,51 +45,10 @@ static bool consume_delimiter(struct bytes *text, uint8_t delimiter)
     return is_present;
 }
 
-/* Returns the number formed by the `count` digits at offset `at`, or -1 if a digit is missing or
- * invalid in `base`. */
-static int64_t parse_escape_digits(struct bytes text, size_t at, size_t count, int base)
-{
-    int64_t number = 0;
-    for (size_t i = at; i < at + count; i++) {
-        int digit = i < text.len ? text_hex_digit(text.data[i]) : -1;
-        if (digit < 0 || digit >= base) {
-            return -1;
-        }
-        number = number * base + digit;
-    }
-    return number;
-}
-
-/* Decodes the escape sequence at the start of `text`, which begins with a backslash, into `to`.
- * Returns the number of bytes consumed. */
-static size_t unquote_escape(struct bytes text, struct writer *to)
-{
-    const struct bytes names = BYTES_LITERAL("abfnrtv\\\"");
-    const uint8_t kind = text.len > 1 ? text.data[1] : 0;
-    const size_t named = bytes_find(names, kind);
-    if (named < names.len) {
-        write_u8(to, (uint8_t)"\a\b\f\n\r\t\v\\\""[named]);
-        return 2;
-    }
-    const int64_t byte =
-        kind == 'x' ? parse_escape_digits(text, 2, 2, 16) : parse_escape_digits(text, 1, 3, 8);
-    if (byte >= 0 && byte <= UINT8_MAX) {
-        write_u8(to, (uint8_t)byte);
-        return 4;
-    }
-    const size_t digits = kind == 'u' ? 4 : 8;
-    const int64_t code_point = (kind | 0x20) == 'u' ? parse_escape_digits(text, 2, digits, 16) : -1;
-    if (code_point >= 0 && code_point <= 0x10ffff &&
-        text_append_utf8((uint32_t)code_point, to->to) == ERR_OK) {
-        return 2 + digits;
-    }
-    write_u8(to, '\\');
-    return 1;
-}
-
 /* Decodes a quoted string whose opening quote was already consumed. The closing quote must be
  * followed by the byte `delimiter`, which is consumed too, or by the end of the text. `to` must be
- * large enough for all of `*text`. */
+ * large enough for all of `*text`. An invalid escape stays as it is, so that its lines are not
+ * lost. */
 static bool unquote_label(struct bytes *text, uint8_t delimiter, struct buf *to,
                           struct bytes *ret_plain)
 {
@@ -96,11 +56,12 @@ static bool unquote_label(struct bytes *text, uint8_t delimiter, struct buf *to,
     const size_t start = to->len;
     while (text->len > 0) {
         const uint8_t byte = text->data[0];
-        if (byte == '\\') {
-            *text = bytes_from(*text, unquote_escape(*text, &out));
+        *text = bytes_from(*text, 1);
+        const size_t escape_len = byte == '\\' ? text_decode_go_escape(*text, to) : 0;
+        if (escape_len > 0) {
+            *text = bytes_from(*text, escape_len);
             continue;
         }
-        *text = bytes_from(*text, 1);
         struct bytes rest = *text;
         if (byte == '"' && (consume_delimiter(&rest, delimiter) || rest.len == 0)) {
             *text = rest;

@@ -2,6 +2,7 @@
  * lines. */
 #include "logql_pipeline/template.h"
 
+#include "text/quote.h"
 #include "text/text.h"
 
 #include <ctype.h>
@@ -124,32 +125,6 @@ static struct template_node *new_template_node(struct template_parser *source,
     return term;
 }
 
-/* Decodes the next escape sequence, whose backslash was already consumed, and appends the result to
- * `to`. */
-static void read_template_escape(struct template_parser *source, struct buf *to)
-{
-    static const char names[] = "abfnrtv\\\"";
-    struct bytes rest = source->rest;
-    uint8_t c = rest.len > 0 ? rest.data[0] : 0;
-    const char *name = c == 0 ? NULL : strchr(names, c);
-    size_t len = name != NULL ? 1 : c == 'u' ? 5 : c == 'U' ? 9 : 3;
-    int base = isdigit(c) ? 8 : 16;
-    uint32_t letter = name == NULL ? 0 : (uint8_t)"\a\b\f\n\r\t\v\\\""[name - names];
-    bool is_sound = len <= rest.len && (len > 3 || name != NULL || c == 'x' || isdigit(c));
-    for (size_t i = base == 8 ? 0 : 1; is_sound && i < len; i++) {
-        int digit = text_hex_digit(rest.data[i]);
-        letter = letter * (uint32_t)base + (uint32_t)digit;
-        is_sound = digit >= 0 && digit < base && letter <= (len > 3 ? 0x10ffffU : 0xffU);
-    }
-    uint8_t byte = (uint8_t)letter;
-    if (is_sound &&
-        (len > 3 ? text_append_utf8(letter, to) : buf_append(to, bytes_of(&byte, 1))) == ERR_OK) {
-        source->rest = bytes_from(rest, len);
-    } else {
-        template_fail_expected(source, "an escape");
-    }
-}
-
 static struct bytes read_template_string(struct template_parser *source)
 {
     uint8_t quote = source->rest.data[0];
@@ -166,7 +141,11 @@ static struct bytes read_template_string(struct template_parser *source)
         source->rest = bytes_from(source->rest, 1);
         is_closed = c == quote;
         if (c == '\\' && quote == '"') {
-            read_template_escape(source, &text);
+            const size_t len = text_decode_go_escape(source->rest, &text);
+            source->rest = bytes_from(source->rest, len);
+            if (len == 0) {
+                template_fail_expected(source, "an escape");
+            }
         } else if (!is_closed) {
             write_u8(&to, c);
         }

@@ -1,16 +1,12 @@
 /* Implements the query functions label_replace and label_join. */
 #include "logql_promql_eval/metric_eval_priv.h"
 #include "regex/regex_go.h"
-#include "text/text.h"
+#include "text/utf8.h"
 
 enum err metric_eval_plan_relabel(struct metric_evaluation *evaluation, const struct ql_expr *expr,
                                   struct err_note *note)
 {
-    struct bytes name = expr->texts->text;
-    for (size_t len = 1; len > 0 && name.len > 0; name = bytes_from(name, len)) {
-        len = text_letter_len(name);
-    }
-    if (expr->texts->text.len == 0 || name.len > 0) {
+    if (expr->texts->text.len == 0 || !text_is_utf8(expr->texts->text)) {
         return err_note_set(note, ERR_BAD_INPUT,
                             "the destination label must have a non-empty UTF-8 name");
     }

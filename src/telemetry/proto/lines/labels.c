@@ -3,7 +3,7 @@
 
 #include "lines/lines_priv.h"
 #include "mem/mem.h"
-#include "text/text.h"
+#include "text/utf8.h"
 
 enum {
     INSERTION_SORT_MAX = 16 /* up to this many labels are insertion-sorted, without allocating */
@@ -153,14 +153,7 @@ bool label_name_is_valid(struct bytes name)
 
 bool label_name_is_valid_utf8(struct bytes name)
 {
-    for (size_t at = 0; at < name.len;) {
-        const size_t len = name.data[at] < 0x80 ? 1 : text_letter_len(bytes_from(name, at));
-        if (len == 0) {
-            return false;
-        }
-        at += len;
-    }
-    return name.len > 0;
+    return name.len > 0 && text_is_utf8(name);
 }
 
 enum err label_name_sanitize(struct bytes name, struct buf *to)

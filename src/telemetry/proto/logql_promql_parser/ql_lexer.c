@@ -1,6 +1,7 @@
 /* Splits a query into tokens and records parse errors. String literals use Go's escape
  * sequences. */
 #include "logql_promql_parser/ql_parser_priv.h"
+#include "text/quote.h"
 #include "text/text.h"
 
 enum {
@@ -246,44 +247,6 @@ struct bytes ql_parse_name(struct ql_parser *p, const char *expected)
     return name;
 }
 
-/* Reads a number of exactly `count` digits in `base`. Returns UINT32_MAX if a digit is invalid. */
-static uint32_t read_escape_digits(struct reader *from, size_t count, uint32_t base)
-{
-    uint32_t number = 0;
-    for (size_t i = 0; i < count; i++) {
-        int digit = text_hex_digit(read_u8(from));
-        if (digit < 0 || (uint32_t)digit >= base) {
-            return UINT32_MAX;
-        }
-        number = number * base + (uint32_t)digit;
-    }
-    return number;
-}
-
-/* Decodes the escape sequence that follows a backslash and appends the result to `to`. Returns
- * false if the sequence is invalid. */
-static bool decode_string_escape(struct reader *from, struct buf *to)
-{
-    static const char meanings[] = "\a\b\f\n\r\t\v\\\"'";
-    uint8_t c = *from->at;
-    size_t known = bytes_find(BYTES_LITERAL("abfnrtv\\\"'"), c);
-    from->at += !text_is_digit(c);
-    uint32_t number = UINT32_MAX;
-    if (known < sizeof(meanings) - 1) {
-        number = (uint8_t)meanings[known];
-    } else if (c == 'u' || c == 'U') {
-        number = read_escape_digits(from, c == 'u' ? 4 : 8, 16);
-        return number <= 0x10ffff && (number < 0xd800 || number > 0xdfff) &&
-               text_append_utf8(number, to) == ERR_OK;
-    } else if (c == 'x') {
-        number = read_escape_digits(from, 2, 16);
-    } else if (text_is_digit(c)) {
-        number = read_escape_digits(from, 3, 8);
-    }
-    to->data[to->len++] = (uint8_t)number;
-    return number <= UINT8_MAX;
-}
-
 struct bytes ql_parse_string(struct ql_parser *p)
 {
     if (p->kind != QL_TOKEN_STRING) {
@@ -295,16 +258,18 @@ struct bytes ql_parse_string(struct ql_parser *p)
         return BYTES_LITERAL("");
     }
     bool is_raw = p->token.data[0] == '`';
-    struct reader from = reader_of(bytes_of(p->token.data + 1, p->token.len - 2));
-    while (reader_left(&from) > 0 && p->err == ERR_OK) {
-        size_t at = (size_t)(from.at - p->text.data);
-        uint8_t c = read_u8(&from);
-        if (c != '\\' || is_raw) {
-            text.data[text.len++] = c;
-        } else if (!decode_string_escape(&from, &text)) {
-            QL_FAIL(p, ERR_BAD_INPUT, at,
+    struct bytes rest = bytes_of(p->token.data + 1, p->token.len - 2);
+    while (rest.len > 0 && p->err == ERR_OK) {
+        size_t len = 1;
+        if (rest.data[0] != '\\' || is_raw) {
+            text.data[text.len++] = rest.data[0];
+        } else if (bytes_has_prefix(rest, BYTES_LITERAL("\\'"))) {
+            text.data[text.len++] = rest.data[len++];
+        } else if ((len += text_decode_go_escape(bytes_from(rest, 1), &text)) == 1) {
+            QL_FAIL(p, ERR_BAD_INPUT, (size_t)(rest.data - p->text.data),
                     "invalid escape: double the backslash, or put the string in `backticks`");
         }
+        rest = bytes_from(rest, len);
     }
     ql_next_token(p);
     return buf_bytes(&text);

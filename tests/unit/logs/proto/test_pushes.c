@@ -196,6 +196,8 @@ static void label_values_are_unquoted_as_in_go_or_taken_literally(void **state)
     expect_labels(
         "{job='j',path='C:\\users\\x',said='a 'b' c}'}",
         "{job='j', path='C:\\\\users\\\\x', said='a \\'b\\' c}', service_name='j'} 0 - {}\n");
+    expect_labels("{job='j',half='\\ud83d'}",
+                  "{half='\\\\ud83d', job='j', service_name='j'} 0 - {}\n");
     static const char *const bad[] = {"",      "{",      "a='b'",  "{a}",
                                       "{a=b}", "{a='b}", "{a='b'", "{'a'}"};
     for (size_t i = 0; i < sizeof(bad) / sizeof(*bad); i++) {

@@ -425,7 +425,7 @@ static void what_is_wrong_is_refused_by_name(void **state)
         {FORMAT("{{.a"), "}}"}, {FORMAT("{{if .a}}"), "{{end}}"}, {FORMAT("{{end}}"), "matching if"},
         {FORMAT("{{upper}}"), "number of arguments for upper"}, {FORMAT("{{.a | .b}}"), "a function"},
         {FORMAT("{{.a.b}}"), ".b"}, {FORMAT("{{$v}}"), "$v"}, {FORMAT("{{count .a .a}}"), "a quoted"},
-        {FORMAT("{{((((((((((((((((((1))))))))))))))))))}}"), "nesting"},
+        {FORMAT("{{((((((((((((((((((1))))))))))))))))))}}"), "nesting"}, {FORMAT("{{\"\\ud83d\"}}"), "an escape"},
     };
     struct rig *rig = *state;
     for (size_t i = 0; i < COUNT(rows); i++) {
