@@ -7,7 +7,7 @@
 #include "app_api/app_api.h"
 #include "backup_scheduler/backup_scheduler.h"
 #include "fleet/fleet_volume_backup.h"
-#include "json_in/json_in.h"
+#include "json_in/json_member.h"
 #include "level/level.h"
 #include "mem/mem.h"
 #include "text/text.h"
@@ -25,12 +25,12 @@ static void write_backup_time(struct json_out *out, const char *key, clk_ms time
 static void write_schedule(struct json_out *out, const json_t *schedule)
 {
     char location[BACKUP_LOCATION_MAX];
-    backup_location_redact(backup_schedule_string_field(schedule, "repository"), location);
+    backup_location_redact(json_member_text(schedule, "repository"), location);
     json_out_field_str(out, "repository", location);
-    json_out_field_bytes(out, "schedule", backup_schedule_string_field(schedule, "schedule"));
+    json_out_field_bytes(out, "schedule", json_member_text(schedule, "schedule"));
     json_out_field_u64(out, "keep",
                        (uint64_t)json_integer_value(json_object_get(schedule, "keep")));
-    json_out_field_bool(out, "logs", json_is_true(json_object_get(schedule, "logs")));
+    json_out_field_bool(out, "logs", json_member_is_true(schedule, "logs"));
 }
 
 static enum err render_offsite_backup_status(struct api_read *read, struct json_out *out,
@@ -78,14 +78,13 @@ static void propose_result(const struct web_ask *request, enum fleet_backup_resu
 {
     struct fleet_backup_result result = {
         .node = (uint32_t)json_integer_value(json_object_get(body, "node_id")),
-        .is_consistent = json_is_true(json_object_get(body, "consistent")),
-        .is_short_of_space = json_is_true(json_object_get(body, "short_of_space")),
-        .backup = json_in_text(json_object_get(body, "id")),
-        .result = json_in_text(json_object_get(body, "result")),
-        .detail =
-            json_in_text(json_object_get(body, kind == FLEET_BACKUP_TAKEN ? "where" : "detail"))};
+        .is_consistent = json_member_is_true(body, "consistent"),
+        .is_short_of_space = json_member_is_true(body, "short_of_space"),
+        .backup = json_member_text(body, "id"),
+        .result = json_member_text(body, "result"),
+        .detail = json_member_text(body, kind == FLEET_BACKUP_TAKEN ? "where" : "detail")};
     struct buf command;
-    if (text_parse_utc(json_in_text(json_object_get(body, "time")), &result.time_ms) != ERR_OK) {
+    if (text_parse_utc(json_member_text(body, "time"), &result.time_ms) != ERR_OK) {
         web_refuse(request->frontend, request->http, ERR_BAD_INPUT,
                    "expected a JSON object with the field \"time\" in RFC 3339 format");
         return;

@@ -6,6 +6,7 @@
 #include "cluster_server/build_version.h"
 #include "container/container.h"
 #include "join/join.h"
+#include "json_in/json_member.h"
 #include "local_node/local_node.h"
 #include "peers/peers_join.h"
 #include "ports/ports.h"
@@ -117,7 +118,7 @@ static void measure_ports(struct measurement_context *e)
 
 static bool is_reported_up(const json_t *row)
 {
-    return json_is_true(json_object_get(row, "connected")) &&
+    return json_member_is_true(row, "connected") &&
            strcmp(client_text(row, "state"), "unseen") != 0;
 }
 
@@ -129,7 +130,7 @@ static void read_members_from_status(struct measurement_context *e)
     const json_t *rows = json_object_get(e->status, "members");
     const json_t *level = json_object_get(e->status, "level");
     const struct join_quorums quorums = join_read_quorums(e->status);
-    cluster->has_leader = json_is_true(json_object_get(e->status, "known_leader"));
+    cluster->has_leader = json_member_is_true(e->status, "known_leader");
     cluster->group_voters = quorums.group_voters;
     cluster->group_tolerance = quorums.group_tolerance;
     cluster->level = (uint32_t)client_number(level, "level");
@@ -278,7 +279,7 @@ static void probe_whether_api_requires_tokens(struct measurement_context *e)
     json_t *access = NULL;
     uint16_t status =
         e->status != NULL ? local_node_api_get(e->node, "/v1/flotilla/access", &access) : 0;
-    bool is_on = json_is_true(json_object_get(access, "on"));
+    bool is_on = json_member_is_true(access, "on");
     if (status == 403) {
         /* With "default: allow" only access to tokens is denied, so try another endpoint. */
         json_t *members = NULL;

@@ -7,7 +7,7 @@
 #include "backup_verify/backup_verify_priv.h"
 
 #include "fleet_cli/fleet_cli.h"
-#include "json_in/json_in.h"
+#include "json_in/json_member.h"
 #include "manifest/manifest_network.h"
 #include "offsite/offsite_loader.h"
 #include "place/place.h"
@@ -47,19 +47,12 @@ struct scratch_copy {
 
 /* ---- the copy's file ------------------------------------------------------------------------- */
 
-static json_t *section_of(json_t *object, const char *key)
-{
-    if (json_object_get(object, key) == NULL) {
-        (void)json_object_set_new(object, key, json_object());
-    }
-    return json_object_get(object, key);
-}
-
 /* Replaces the ports, which a service with "listen: none" cannot have, by their variables. */
 static void replace_ports(struct offsite_command_context *o, json_t *file)
 {
-    json_t *env = section_of(file, "env");
-    json_t *ready = section_of(section_of(file, "health"), "ready");
+    json_t *env = json_member_get_or_add(file, "env", json_object);
+    json_t *ready = json_member_get_or_add(json_member_get_or_add(file, "health", json_object),
+                                           "ready", json_object);
     const uint64_t given = client_number(file, "port");
     unsigned port = given != 0 ? (unsigned)given : MANIFEST_DEFAULT_PORT;
     if (given != 0 || json_object_get(file, "image") == NULL) {
@@ -94,11 +87,13 @@ static void make_standalone(struct offsite_command_context *o, json_t *file)
     for (size_t i = 0; i < COUNT_OF(OMITTED); i++) {
         (void)json_object_del(file, OMITTED[i]);
     }
-    (void)json_object_del(section_of(file, "stop"), "delay");
-    (void)json_object_set_new(section_of(file, "stop"), "grace", json_string("1s"));
-    (void)json_object_set_new(section_of(file, "env"), "FLOTILLA_SCRATCH", json_string("1"));
+    (void)json_object_del(json_member_get_or_add(file, "stop", json_object), "delay");
+    (void)json_object_set_new(json_member_get_or_add(file, "stop", json_object), "grace",
+                              json_string("1s"));
+    (void)json_object_set_new(json_member_get_or_add(file, "env", json_object), "FLOTILLA_SCRATCH",
+                              json_string("1"));
     (void)json_object_set_new(
-        section_of(file, "health"), "live",
+        json_member_get_or_add(file, "health", json_object), "live",
         json_pack("{s:s,s:s,s:i}", "run", HAS_SESSION, "every", "1s", "fails", 20));
     (void)json_object_update_new(file, json_pack("{s:s,s:{s:b},s:{s:s},s:{s:s}}", "listen", "none",
                                                  "backup", "scratch", true, "restart", "when",
@@ -121,7 +116,7 @@ static int set_limits(struct scratch_copy *s)
     const uint64_t given = client_number(json_object_get(service, "limit"), "memory");
     const uint64_t journal = min_u64(max_u64(data / MIB, JOURNAL_MIN_MIB), JOURNAL_MAX_MIB);
     const uint64_t disk_mib = data / MIB + journal;
-    json_t *limit = section_of(s->loader.file, "limit");
+    json_t *limit = json_member_get_or_add(s->loader.file, "limit", json_object);
     s->memory = given != 0 ? given : memory;
     (void)json_object_del(limit, "cpu");
     (void)json_object_set_new(limit, "disk", json_sprintf("%lluMiB", (unsigned long long)disk_mib));
@@ -232,8 +227,8 @@ static enum verification_result verify_on_node(struct scratch_copy *s, const jso
                           name, (unsigned long long)memory_mib);
         return result;
     }
-    (void)json_object_set_new(section_of(s->loader.file, "limit"), "memory",
-                              json_sprintf("%lluMiB", (unsigned long long)memory_mib));
+    (void)json_object_set_new(json_member_get_or_add(s->loader.file, "limit", json_object),
+                              "memory", json_sprintf("%lluMiB", (unsigned long long)memory_mib));
     (void)json_object_set_new(s->loader.file, "place",
                               json_pack("{s:[s+]}", "require", "node=", name));
     /* As in a restore, a second attempt hides the image's initialization scripts. */

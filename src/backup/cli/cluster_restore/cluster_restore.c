@@ -10,7 +10,7 @@
 #include "file/file.h"
 #include "file/file_replace.h"
 #include "fleet_cli/cli_volume.h"
-#include "json_in/json_in.h"
+#include "json_in/json_member.h"
 #include "secret_store/secret_store.h"
 #include "token_cache/token_cache_offsite.h"
 
@@ -147,7 +147,7 @@ static int restore_logs(const struct cluster_restore *r)
 static bool has_leader(const json_t *status, const void *unused)
 {
     (void)unused;
-    return json_is_true(json_object_get(status, "known_leader"));
+    return json_member_is_true(status, "known_leader");
 }
 
 /* Uses the node's own token, because the restored cluster may have ACLs. */
@@ -205,7 +205,7 @@ static int stop_services_and_backups(const struct cluster_restore *r)
             (void)json_object_set(stopped, client_text(service, "name"), json_true());
         }
     }
-    const bool is_scheduled = json_is_true(json_object_get(status, "scheduled"));
+    const bool is_scheduled = json_member_is_true(status, "scheduled");
     if (is_scheduled) {
         (void)json_object_set(r->journal, "schedule", status);
     }
@@ -243,7 +243,7 @@ static bool are_volumes_unused(const json_t *answer, const void *list)
 {
     JSON_IN_FOREACH (volume, json_object_get(answer, list)) {
         JSON_IN_FOREACH (service, json_object_get(volume, "services")) {
-            if (json_is_true(json_object_get(service, "running"))) {
+            if (json_member_is_true(service, "running")) {
                 return false;
             }
         }

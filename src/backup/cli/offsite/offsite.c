@@ -4,7 +4,7 @@
 #include "cron/cron.h"
 #include "fleet_cli/fleet_cli.h"
 #include "grid/grid.h"
-#include "json_in/json_in.h"
+#include "json_in/json_member.h"
 #include "secret_store/secret_store.h"
 
 #include <signal.h>
@@ -145,8 +145,7 @@ static void warn_of_weaker_schedule(const struct offsite_command_context *o, con
                           "backup deletes the older ones",
                           (unsigned long long)retention, cli_fleet_uint_field(settings, "keep"));
     }
-    if (json_is_true(json_object_get(status, "logs")) &&
-        !json_is_true(json_object_get(settings, "logs"))) {
+    if (json_member_is_true(status, "logs") && !json_member_is_true(settings, "logs")) {
         (void)client_fail(o->client, CLIENT_OK,
                           "warning: backups no longer include logs, metrics and traces");
     }
@@ -205,8 +204,8 @@ int offsite_set_schedule(struct offsite_command_context *o)
     if (keep == 0) {
         keep = max_u64(retention, OFFSITE_KEEP_DEFAULT);
     }
-    const bool logs = has_logs_flag(o->work->call) ? options->logs
-                                                   : json_is_true(json_object_get(status, "logs"));
+    const bool logs =
+        has_logs_flag(o->work->call) ? options->logs : json_member_is_true(status, "logs");
     json_t *settings = offsite_keep_json_until_exit(
         o, json_pack("{s:s,s:I,s:b}", "schedule",
                      schedule[0] != '\0' ? schedule : OFFSITE_SCHEDULE_DEFAULT, "keep",
@@ -229,14 +228,14 @@ int offsite_print_status(const struct cli_work *work, const json_t *status)
     const char *succeeded = client_text(status, "succeeded");
     char age[TEXT_DURATION_MAX];
     (void)work;
-    if (!json_is_true(json_object_get(status, "scheduled"))) {
+    if (!json_member_is_true(status, "scheduled")) {
         offsite_print("No off-site backups are scheduled; see flotilla help offsite.");
         return CLIENT_OK;
     }
     offsite_print("Repository:    %s", client_text(status, "repository"));
     offsite_print("Schedule:      %s (UTC), keeping %u backups, %s logs and metrics",
                   client_text(status, "schedule"), cli_fleet_uint_field(status, "keep"),
-                  json_is_true(json_object_get(status, "logs")) ? "with" : "without");
+                  json_member_is_true(status, "logs") ? "with" : "without");
     if (succeeded[0] != '\0') {
         offsite_print("Last success:  %s, %s ago", succeeded,
                       cli_fleet_format_age(cli_fleet_time_field(status, "succeeded"), age));

@@ -10,7 +10,7 @@
 #include "archive_backup/archive_backup.h"
 #include "file/file.h"
 #include "fleet_cli/cli_volume.h"
-#include "json_in/json_in.h"
+#include "json_in/json_member.h"
 #include "loop/loop.h"
 #include "manifest/manifest.h"
 #include "secret/secret.h"
@@ -53,7 +53,7 @@ static int add_cluster_secret(struct backup_run *run)
     struct buf text;
     CLIENT_TRY(offsite_api_get_json(o, OFFSITE_STATUS, &status));
     o->cluster_id = client_text(status, "cluster_id");
-    if (!json_is_true(json_object_get(status, "has_secret"))) {
+    if (!json_member_is_true(status, "has_secret")) {
         return CLIENT_OK;
     }
     o->secret_file = offsite_sprintf(o, "%s/secret", run->stage);
@@ -68,7 +68,7 @@ static int add_cluster_secret(struct backup_run *run)
         CLIENT_TRY(client_secret_file(o->client, o->secret_file));
         CLIENT_TRY(offsite_api_get_json(o, OFFSITE_STATUS, &status));
     }
-    if (!json_is_true(json_object_get(status, "secret_matches"))) {
+    if (!json_member_is_true(status, "secret_matches")) {
         (void)client_fail(o->client, CLIENT_FAILED, "%s: %s", path,
                           is_read ? "this is not the secret of the cluster" : note.text);
         return client_next(
@@ -198,7 +198,7 @@ static int store_volume(struct offsite_command_context *o, const json_t *volume,
     }
     JSON_IN_FOREACH (service, services) {
         const char *user = client_text(service, "name");
-        if (json_is_true(json_object_get(service, "running"))) {
+        if (json_member_is_true(service, "running")) {
             CLIENT_TRY(run_service_backup_prepare_hook(o, name, user, part, &is_consistent));
         }
     }
@@ -221,7 +221,7 @@ static bool can_member_dump(struct offsite_command_context *o, const json_t *vol
     json_t *release = NULL;
     JSON_IN_FOREACH (service, json_object_get(volume, "services")) {
         if (cli_fleet_field_is(service, "name", member) &&
-            json_is_true(json_object_get(service, "running")) &&
+            json_member_is_true(service, "running") &&
             cli_fleet_field_is(volume, "state", "ready") &&
             offsite_current_release(o, member, &release) == CLIENT_OK) {
             const json_t *file = json_object_get(release, "file");
@@ -281,7 +281,7 @@ static bool is_skipped(struct offsite_command_context *o, const json_t *volume)
             return false;
         }
         const json_t *file = json_object_get(release, "file");
-        const bool skips = json_is_true(json_object_get(json_object_get(file, "backup"), "skip"));
+        const bool skips = json_member_is_true(json_object_get(file, "backup"), "skip");
         has_skip = has_skip || skips;
         is_wanted = is_wanted || (!skips && !mounts_read_only(file, name));
     }
@@ -351,7 +351,7 @@ static void note_anonymous_volume(struct backup_run *run, const json_t *volume, 
     (void)json_object_set(part, "path", json_object_get(volume, "path"));
     (void)json_object_set(part, "host_number", json_object_get(volume, "host_number"));
     /* A service whose instances overlap is used to starting without its data. */
-    if (!json_is_true(json_object_get(volume, "overlaps")) && !offsite_is_empty_archive(part)) {
+    if (!json_member_is_true(volume, "overlaps") && !offsite_is_empty_archive(part)) {
         (void)json_object_set(json_object_get(run->index, "need_data"), owner, json_true());
     }
 }
@@ -359,8 +359,7 @@ static void note_anonymous_volume(struct backup_run *run, const json_t *volume, 
 static bool has_data_to_back_up(const json_t *volume)
 {
     if (json_object_get(volume, "path") != NULL) {
-        return json_is_true(json_object_get(volume, "has_data")) &&
-               !json_is_true(json_object_get(volume, "detached"));
+        return json_member_is_true(volume, "has_data") && !json_member_is_true(volume, "detached");
     }
     return client_text(volume, "directory")[0] != '\0' ||
            cli_fleet_field_is(volume, "state", "copying");
@@ -565,7 +564,7 @@ static int take_backup(struct backup_run *run)
     CLIENT_TRY(stage_cluster_state_snapshot(run));
     CLIENT_TRY(back_up_volumes(run, json_object_get(known, "volumes")));
     CLIENT_TRY(back_up_volumes(run, json_object_get(known, CLI_ANONYMOUS_VOLUMES)));
-    if (o->options->logs || json_is_true(json_object_get(o->repository, "logs"))) {
+    if (o->options->logs || json_member_is_true(o->repository, "logs")) {
         back_up_logs_of_all_nodes(run, members);
     }
     CLIENT_TRY(store_main_snapshot(run, &id));

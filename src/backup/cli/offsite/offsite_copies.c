@@ -12,7 +12,7 @@
 
 #include "crc/crc32c.h"
 #include "fleet_cli/cli_volume.h"
-#include "json_in/json_in.h"
+#include "json_in/json_member.h"
 #include "loop/loop.h"
 #include "secret_store/secret_store.h"
 #include "tunnel_client/tunnel_client.h"
@@ -21,11 +21,6 @@
 #include <stdio.h>
 #include <sys/file.h>
 #include <unistd.h>
-
-static bool is_true(const json_t *object, const char *key)
-{
-    return json_is_true(json_object_get(object, key));
-}
 
 static const char *copies_password(const struct offsite_command_context *o)
 {
@@ -142,7 +137,8 @@ int offsite_for_each_repository(struct offsite_command_context *o, offsite_repos
         CLIENT_TRY(list_hosts(o, &hosts, &has_all));
     }
     JSON_IN_FOREACH (host, hosts) {
-        const int result = is_true(host, "exists") ? run_on_host(o, host, visit, context) : code;
+        const int result =
+            json_member_is_true(host, "exists") ? run_on_host(o, host, visit, context) : code;
         code = code != CLIENT_OK ? code : result;
     }
     return code;
@@ -269,7 +265,7 @@ static uint64_t choose_host(const json_t *hosts, const json_t *nodes, const json
         if (first != 0 && (id == first || id == home)) {
             continue;
         }
-        const int space_rank = !is_true(host, "is_full") ? 8 : id == last ? 4 : 0;
+        const int space_rank = !json_member_is_true(host, "is_full") ? 8 : id == last ? 4 : 0;
         const int rank = (id != home ? 16 : 0) + space_rank +
                          (!bytes_eq(zone_of(nodes, id), zone_of(nodes, home)) ? 2 : 0) +
                          (id > home ? 1 : 0);
@@ -309,7 +305,7 @@ static int assign_volumes(struct offsite_command_context *o, json_t *hosts)
                 }
             }
         }
-        if (json_object_size(names) > 0 || is_true(host, "exists") ||
+        if (json_object_size(names) > 0 || json_member_is_true(host, "exists") ||
             (!is_any_used && i + 1 == json_array_size(hosts))) {
             (void)json_object_set(host, "volumes", names);
             is_any_used = true;
@@ -378,7 +374,7 @@ static int back_up_to_host(struct offsite_command_context *o, void *context)
     if (state == NULL) {
         return CLIENT_FAILED;
     }
-    CLIENT_TRY(is_true(state, "exists") ? CLIENT_OK : offsite_run_child(o, &init));
+    CLIENT_TRY(json_member_is_true(state, "exists") ? CLIENT_OK : offsite_run_child(o, &init));
     (void)json_object_set(o->repository, "is_short_of_space",
                           json_object_get(host, "has_expired_early"));
     o->volume_names = json_object_get(host, "volumes");
@@ -393,8 +389,9 @@ static int back_up_within_budget(struct offsite_command_context *o, json_t *host
     while (run_on_host(o, host, back_up_to_host, host) != CLIENT_OK) {
         const json_t *full = request_of_host(o, host, "prepare");
         const size_t volume_count = json_object_size(json_object_get(host, "volumes"));
-        CLIENT_TRY(is_true(full, "is_full") ? run_on_host(o, host, delete_unused_data, NULL)
-                                            : CLIENT_FAILED);
+        CLIENT_TRY(json_member_is_true(full, "is_full")
+                       ? run_on_host(o, host, delete_unused_data, NULL)
+                       : CLIENT_FAILED);
         (void)json_object_set(host, "is_full", json_true());
         CLIENT_TRY(assign_volumes(o, hosts));
         if (json_object_size(json_object_get(host, "volumes")) < volume_count) {
@@ -425,7 +422,7 @@ static json_t *next_host(const json_t *hosts)
         json_t *host = json_array_get(hosts, i);
         const json_t *volumes = json_object_get(host, "volumes");
         if (volumes != NULL && !json_equal(volumes, json_object_get(host, "tried_volumes")) &&
-            (next == NULL || is_true(next, "is_full"))) {
+            (next == NULL || json_member_is_true(next, "is_full"))) {
             next = host;
         }
     }
@@ -572,7 +569,7 @@ void offsite_record_backup(struct offsite_command_context *o, const json_t *inde
                              id, "where", offsite_where(o), "node_id",
                              (json_int_t)client_number(o->repository, "node_id"), "consistent",
                              !json_is_false(json_object_get(part, "consistent")), "short_of_space",
-                             is_true(o->repository, "is_short_of_space")));
+                             json_member_is_true(o->repository, "is_short_of_space")));
     }
 }
 

@@ -1,7 +1,7 @@
 /* Decides which volumes a restore replaces, from which parts of the backup, and on which nodes. */
 #include "cli_common/cli_project.h"
 #include "fleet_cli/cli_volume.h"
-#include "json_in/json_in.h"
+#include "json_in/json_member.h"
 #include "manifest/manifest_project.h"
 #include "offsite/offsite_loader.h"
 #include "volume_restore/volume_restore_priv.h"
@@ -128,7 +128,7 @@ static uint64_t node_of(const struct restore_plan *plan, const char *name)
 static bool must_be_in_backup(const struct restore_plan *plan, json_t *names, const char *name)
 {
     const json_t *backup = json_object_get(cli_volume_find(plan->volumes, name), "backup");
-    return json_is_true(json_object_get(names, name)) || json_object_size(names) == 1 ||
+    return json_member_is_true(names, name) || json_object_size(names) == 1 ||
            (json_object_get(backup, "where") != NULL &&
             !cli_fleet_field_is(backup, "state", "skipped"));
 }
@@ -216,7 +216,7 @@ static int add_required_labels(const struct restore_plan *plan, const json_t *vo
 static int64_t rate_node(const struct restore_plan *plan, const json_t *node, const json_t *labels)
 {
     const char *own = offsite_sprintf(plan->o, ",%s,", client_text(node, "labels"));
-    int64_t rating = json_is_true(json_object_get(node, "draining")) ? -INT32_MAX : 0;
+    int64_t rating = json_member_is_true(node, "draining") ? -INT32_MAX : 0;
     JSON_IN_FOREACH (label, labels) {
         rating += strstr(own, offsite_sprintf(plan->o, ",%s,", json_string_value(label))) != NULL
                       ? UINT32_MAX
@@ -266,8 +266,7 @@ void restore_add_services(struct restore_plan *plan, const json_t *volume)
         const char *name = client_text(service, "name");
         /* Below feature level 5, only its loader shows that a restore has stopped a service. */
         const bool should_run =
-            json_is_true(json_object_get(service, "enabled")) ||
-            json_is_true(json_object_get(service, "paused")) ||
+            json_member_is_true(service, "enabled") || json_member_is_true(service, "paused") ||
             is_used_by(volume, offsite_loader_name(plan->o, OFFSITE_LOADER, name));
         if (should_run && !bytes_has_prefix(bytes_of_str(name), BYTES_LITERAL(OFFSITE_LOADER))) {
             (void)json_object_set(plan->services, name, json_true());

@@ -7,7 +7,7 @@
 
 #include "cluster_cli/cluster_cli.h"
 #include "fleet_cli/cli_volume.h"
-#include "json_in/json_in.h"
+#include "json_in/json_member.h"
 #include "loop/loop.h"
 #include "offsite/offsite_loader.h"
 #include "tunnel_client/tunnel_client.h"
@@ -27,8 +27,7 @@ enum {
 static bool is_ready(const json_t *service)
 {
     return cli_fleet_service_can_serve(service) || cli_fleet_field_is(service, "kind", "job") ||
-           (json_is_true(json_object_get(service, "pinned")) &&
-            client_number(service, "count") == 0);
+           (json_member_is_true(service, "pinned") && client_number(service, "count") == 0);
 }
 
 static bool is_ready_or_stuck(const json_t *service, const void *placed_by)
@@ -184,8 +183,7 @@ static int describe_targets(const struct restore_plan *plan, bool is_released_co
     }
     JSON_IN_FOREACH (volume, json_object_get(plan->volumes, CLI_ANONYMOUS_VOLUMES)) {
         if (json_object_get(plan->lost, client_text(volume, "node")) != NULL &&
-            json_is_true(json_object_get(volume, "has_data")) &&
-            !json_is_true(json_object_get(volume, "detached"))) {
+            json_member_is_true(volume, "has_data") && !json_member_is_true(volume, "detached")) {
             (void)client_fail(plan->o->client, CLIENT_OK,
                               "warning: after the removal of its node, %s starts without the data "
                               "in %s unless you stop it first. Its anonymous volume is %s",

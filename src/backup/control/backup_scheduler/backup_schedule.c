@@ -6,12 +6,6 @@
 #include "node/node_ext.h"
 #include "token_cache/token_cache_offsite.h"
 
-struct bytes backup_schedule_string_field(const json_t *schedule, const char *key)
-{
-    const char *text = json_string_value(json_object_get(schedule, key));
-    return bytes_of_str(text != NULL ? text : "");
-}
-
 enum err backup_schedule_get(struct secret_manager *secrets, struct table_txn *txn,
                              json_t **ret_schedule, struct err_note *note)
 {
@@ -26,7 +20,7 @@ enum err backup_schedule_get(struct secret_manager *secrets, struct table_txn *t
     }
     buf_done(&text);
     TRY(err);
-    if (cron_validation_error(backup_schedule_string_field(schedule, "schedule")) != NULL) {
+    if (cron_validation_error(json_member_text(schedule, "schedule")) != NULL) {
         json_decref(schedule);
         return err_note_set(note, ERR_BAD_INPUT,
                             "the schedule is invalid: run flotilla offsite schedule again");

@@ -186,7 +186,7 @@ static enum err record_backup_end(struct backup_scheduler *s, struct backup_tick
     const bool has_schedule =
         backup_schedule_get(s->cfg.secrets, view->txn, &schedule, &note) == ERR_OK;
     backup_record_finish(&view->record,
-                         backup_schedule_string_field(has_schedule ? schedule : NULL, "schedule"),
+                         json_member_text(has_schedule ? schedule : NULL, "schedule"),
                          bytes_of_str(error), clk_wall_ms());
     json_decref(schedule);
     return encode_backup_record_update(s, view);
@@ -223,7 +223,7 @@ static bool has_cluster_location(const struct backup_scheduler *s, struct table_
     struct err_note note = {{0}};
     const bool has =
         backup_schedule_get(s->cfg.secrets, txn, &schedule, &note) == ERR_OK &&
-        bytes_eq_str(backup_schedule_string_field(schedule, "repository"), BACKUP_CLUSTER_LOCATION);
+        bytes_eq_str(json_member_text(schedule, "repository"), BACKUP_CLUSTER_LOCATION);
     json_decref(schedule);
     return has;
 }
@@ -274,8 +274,7 @@ static enum err postpone_first_backup(struct backup_scheduler *s, struct backup_
         return ERR_OK;
     }
     TRY(backup_schedule_get(s->cfg.secrets, view->txn, &schedule, &note));
-    const clk_ms next_ms =
-        cron_next_run(backup_schedule_string_field(schedule, "schedule"), clk_wall_ms());
+    const clk_ms next_ms = cron_next_run(json_member_text(schedule, "schedule"), clk_wall_ms());
     json_decref(schedule);
     view->record = (struct scheduled_backup_status){
         .configured_ms = view->configured_ms, .next_ms = next_ms, .due_ms = next_ms};

@@ -7,6 +7,7 @@
 #define BACKUP_SCHEDULER_BACKUP_SCHEDULER_H
 
 #include "backup_record/backup_record.h"
+#include "json_in/json_member.h"
 #include "net/net.h"
 #include "node/node.h"
 #include "secret_manager/secret_manager.h"
@@ -34,8 +35,6 @@ void backup_scheduler_stop(struct backup_scheduler *scheduler, void (*on_stopped
  * backups are scheduled), ERR_BAD_INPUT, and those of secret_manager_decrypt. */
 ERR_CHECKED enum err backup_schedule_get(struct secret_manager *secrets, struct table_txn *txn,
                                          json_t **ret_schedule, struct err_note *note);
-/* Returns a text field of the schedule, or an empty slice. */
-struct bytes backup_schedule_string_field(const json_t *schedule, const char *key);
 
 /* The variables with which a child process uses this node's API and the stored schedule. The
  * schedule, which may be empty, has the further object "node" with "secret_file", "lock_file" and

@@ -1,7 +1,7 @@
 /* Collects from all nodes the clients that the default policy deny would lock out, and prints them
  * for `flotilla access init` and `flotilla access default deny`. */
 #include "cluster_cli/cluster_cli.h"
-#include "json_in/json_in.h"
+#include "json_in/json_member.h"
 #include "mem/mem.h"
 #include "text/text.h"
 
@@ -41,7 +41,7 @@ static json_t *describe_gap(const char *node, const json_t *response)
         reason = "no_response";
         text = json_sprintf("%s did not report its clients: it is down or runs an older version",
                             node);
-    } else if (json_is_true(json_object_get(response, "overflowed"))) {
+    } else if (json_member_is_true(response, "overflowed")) {
         reason = "overflowed";
         text = json_sprintf("%s had more clients than it can remember", node);
     } else if (restarted != NULL && json_integer_value(restarted) < SETTLED_S) {
@@ -151,7 +151,7 @@ static void print_clients(FILE *to, const json_t *rows)
         }
         print_line(to, "    %s: %s, %s ago%s", client_text(row, "protocol"),
                    client_text(row, "request"), format_age(client_number(row, "age_s"), age),
-                   json_is_true(json_object_get(row, "connected")) ? ", still connected" : "");
+                   json_member_is_true(row, "connected") ? ", still connected" : "");
         print_line(to, "      %s", client_text(row, "remedy"));
         memcpy(previous_label, label, sizeof(label));
         previous_remedy = client_text(row, "remedy");
@@ -214,7 +214,7 @@ static json_t *try_get(const struct client *client, const char *target)
 /* True if the command will change the default policy to deny. */
 static bool will_lock_out(const struct client *client, const json_t *status, bool is_for_init)
 {
-    const bool is_on = json_is_true(json_object_get(status, "asks_for_tokens"));
+    const bool is_on = json_member_is_true(status, "asks_for_tokens");
     if (status == NULL || is_for_init) {
         return status != NULL && !is_on;
     }

@@ -14,7 +14,7 @@ static void import_catalog_entries_to_store(struct agent *agent, json_t *entries
     void *next = NULL;
     json_object_foreach_safe(entries, next, key, entry)
     {
-        struct bytes service = agent_entry_text(entry, "service");
+        struct bytes service = json_member_text(entry, "service");
         const json_t *parent = agent_store_find(agent, false, service);
         /* The files define all checks of their services, except for maintenance. */
         bool is_orphan = service.len > 0 &&
@@ -35,12 +35,12 @@ static void import_catalog_entries_to_store(struct agent *agent, json_t *entries
 static void adopt_check(json_t *to, json_t *row)
 {
     struct err_note note = {{0}};
-    struct bytes type = agent_entry_text(row, "Type");
+    struct bytes type = json_member_text(row, "Type");
     if (bytes_eq_str(type, "maintenance")) {
         struct registry_check check = {.node = REGISTRY_OUTSIDE_FIRST};
         uint8_t id[REGISTRY_CHECK_ID_MAX];
-        registry_maintenance_check(&check, agent_entry_text(row, "ServiceID"),
-                                   agent_entry_text(row, "Notes"), id);
+        registry_maintenance_check(&check, json_member_text(row, "ServiceID"),
+                                   json_member_text(row, "Notes"), id);
         agent_entries_add_check(to, &check);
     } else if (bytes_eq_str(type, "ttl") || bytes_eq_str(type, "alias")) {
         json_t *body = json_copy(json_object_get(row, "Definition"));

@@ -29,7 +29,7 @@ void agent_catalog_resync_all(struct agent *agent)
     arena_init(&arena, 4096, AGENT_DECODED_MAX);
     AGENT_STORE_FOREACH (&agent->store, key, entry) {
         struct registry_instance instance = {.enable_tag_override = false};
-        struct bytes service = agent_entry_text(entry, "service");
+        struct bytes service = json_member_text(entry, "service");
         if (service.len > 0 && agent_store_find(agent, false, service) == NULL) {
             agent_store_remove(agent, key, false); /* the files no longer define its service */
             continue;
@@ -93,7 +93,7 @@ static json_t *parse_listed_keys(struct bytes listing)
 static bool catalog_has_entry(const json_t *listed, const char *key, const json_t *entry)
 {
     const json_t *body = json_object_get(entry, "body");
-    struct bytes service = agent_entry_text(entry, "service");
+    struct bytes service = json_member_text(entry, "service");
     char parent[AGENT_KEY_MAX];
     bool is_probed =
         json_object_get(body, "Interval") != NULL && json_object_get(body, "TTL") == NULL;
@@ -108,7 +108,7 @@ static bool catalog_has_entry(const json_t *listed, const char *key, const json_
 static bool was_service_reaped(const struct agent *agent, struct bytes id, struct arena *arena)
 {
     const json_t *service = agent_store_find(agent, false, id);
-    uint64_t age_ms = agent_now_ms(agent) - agent_entry_get_ms(service, "since_ms");
+    uint64_t age_ms = agent_now_ms(agent) - json_member_u64(service, "since_ms");
     AGENT_STORE_FOREACH (&agent->store, key, entry) {
         struct registry_check check;
         if (agent_entry_is_check_of(entry, id) && agent_entry_decode_check(entry, arena, &check) &&
@@ -146,7 +146,7 @@ static bool has_maintenance_ended(const json_t *listed, const char *key, const j
     return agent_key_is_check(key) && registry_is_maintenance(agent_key_id(key)) &&
            agent_entry_has_flag(entry, "seen") && !agent_entry_has_flag(entry, "dirty") &&
            json_object_get(
-               listed, agent_store_key(false, agent_entry_text(entry, "service"), parent)) != NULL;
+               listed, agent_store_key(false, json_member_text(entry, "service"), parent)) != NULL;
 }
 
 /* Deregisters what the catalog has on this node and the agent does not know. */
@@ -302,19 +302,19 @@ static json_t *catalog_service_body(struct agent_store *store, struct bytes id, 
 
 static enum err build_maintenance_request_url(const json_t *entry, struct buf *to)
 {
-    struct bytes service = agent_entry_text(entry, "service");
+    struct bytes service = json_member_text(entry, "service");
     TRY(buf_printf(to,
                    service.len > 0 ? "/v1/agent/service/maintenance/" : "/v1/agent/maintenance"));
     TRY(text_percent_encode(service, "", to));
     TRY(buf_printf(to, "?enable=true&reason="));
-    return text_percent_encode(agent_entry_text(json_object_get(entry, "body"), "Notes"), "", to);
+    return text_percent_encode(json_member_text(json_object_get(entry, "body"), "Notes"), "", to);
 }
 
 /* Sends a registration with the token of its entry, so that the servers' ACLs apply to it. */
 static void set_update_token(struct agent *agent, const json_t *entry)
 {
     struct agent_store *store = &agent->store;
-    struct bytes token = agent_entry_text(entry, "token");
+    struct bytes token = json_member_text(entry, "token");
     token = token.len > 0 ? token : agent->default_token;
     token = token.len == 0 && agent_entry_has_flag(entry, "adopted") ? agent->own_fields[1].value
                                                                      : token;
@@ -374,13 +374,13 @@ static void catalog_send_status(struct agent *agent, const char *key, json_t *en
  * wait. */
 static int catalog_update_priority(const struct agent *agent, const char *key, const json_t *entry)
 {
-    if (!entry_needs_update(entry) || agent_entry_get_ms(entry, "retry_ms") > agent_now_ms(agent)) {
+    if (!entry_needs_update(entry) || json_member_u64(entry, "retry_ms") > agent_now_ms(agent)) {
         return 0;
     }
     if (!agent_key_is_check(key)) {
         return 1;
     }
-    const json_t *service = agent_store_find(agent, false, agent_entry_text(entry, "service"));
+    const json_t *service = agent_store_find(agent, false, json_member_text(entry, "service"));
     return agent_entry_has_flag(service, "dirty") ? 0 : 2;
 }
 

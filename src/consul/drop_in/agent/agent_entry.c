@@ -264,7 +264,7 @@ bool agent_entry_decode_check(const json_t *entry, struct arena *arena,
     struct err_note note = {{0}};
     const char *reason = NULL;
     const json_t *body = json_object_get(entry, "body");
-    bool runs = !agent_is_maintenance_check_id(agent_entry_text(body, "CheckID"));
+    bool runs = !agent_is_maintenance_check_id(json_member_text(body, "CheckID"));
     if (body == NULL || consul_decode_check(body, runs, arena, &check, &note) != ERR_OK) {
         return false;
     }
@@ -272,10 +272,10 @@ bool agent_entry_decode_check(const json_t *entry, struct arena *arena,
     if (runs && registry_check_check(&check, LEVEL_NEWEST, &reason) != ERR_OK) {
         return false;
     }
-    (void)registry_status_parse(agent_entry_text(entry, "status"), &check.status);
-    check.output = agent_entry_text(entry, "output");
+    (void)registry_status_parse(json_member_text(entry, "status"), &check.status);
+    check.output = json_member_text(entry, "output");
     if (check.type == REGISTRY_CHECK_TTL &&
-        machine_wall_clock_ms() > agent_entry_get_ms(entry, "status_ms") + check.def.ttl_ms) {
+        machine_wall_clock_ms() > json_member_u64(entry, "status_ms") + check.def.ttl_ms) {
         check.status = REGISTRY_CRITICAL;
         check.output = BYTES_LITERAL("TTL expired");
     }

@@ -154,7 +154,7 @@ static uint16_t render_health(struct local_read_request *read, struct bytes want
     AGENT_STORE_FOREACH (&read->agent->store, key, entry) {
         struct registry_instance instance;
         bool fits = by_id ? bytes_eq(agent_key_id(key), wanted)
-                          : bytes_eq_nocase(agent_entry_text(entry, "name"), wanted);
+                          : bytes_eq_nocase(json_member_text(entry, "name"), wanted);
         if (fits && !agent_key_is_check(key) && may_read_entry(read, entry) &&
             agent_entry_decode_service(entry, &read->arena, &instance)) {
             write_service_health(read, &instance);

@@ -58,7 +58,7 @@ static bool may_serve_client_locally(const struct agent *agent, struct http_requ
 bool agent_request_may_use_entry(const struct agent *agent, struct http_request *request,
                                  const json_t *entry)
 {
-    struct bytes tokens[] = {web_presented_token(request, true), agent_entry_text(entry, "token")};
+    struct bytes tokens[] = {web_presented_token(request, true), json_member_text(entry, "token")};
     uint8_t hashes[2][ACCESS_HASH_BYTES];
     if (!agent_uses_acls(agent) && tokens[1].len == 0) {
         return true;
@@ -193,7 +193,7 @@ static enum err parse_registration_request(struct http_request *request,
     json_decref(body);
     void *first = json_object_iter(change->entries);
     if (first != NULL && is_check) {
-        change->service = agent_entry_text(json_object_iter_value(first), "service");
+        change->service = json_member_text(json_object_iter_value(first), "service");
     } else if (first != NULL && http_query_has(request->query, "replace-existing-checks") &&
                !is_false_value(query_param(request, "replace-existing-checks"))) {
         change->replaces = agent_key_id(json_object_iter_key(first));
@@ -226,7 +226,7 @@ static enum err parse_maintenance_request(const struct agent *agent, struct http
     }
     const json_t *body = json_object_get(agent_store_find(agent, true, check.id), "body");
     if (body != NULL) {
-        check.notes = agent_entry_text(body, "Notes"); /* the first reason stays, as in Consul */
+        check.notes = json_member_text(body, "Notes"); /* the first reason stays, as in Consul */
     }
     agent_entries_add_check(change->entries, &check);
     return ERR_OK;

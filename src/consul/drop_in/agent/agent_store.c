@@ -113,7 +113,7 @@ void agent_store_load_definitions(struct agent *agent)
         json_t *entries = json_object();
         if (agent_entries_add_from_json(entries, json_object_get(entry, "body"),
                                         agent_key_is_check(key), &note) == ERR_OK) {
-            agent_store_put(agent, entries, agent_entry_text(entry, "token"), "file");
+            agent_store_put(agent, entries, json_member_text(entry, "token"), "file");
         }
         json_decref(entries);
     }

@@ -31,7 +31,7 @@
 
 #include "agent/agent_priv.h"
 #include "consul_common/consul_common.h"
-#include "json_in/json_in.h"
+#include "json_in/json_member.h"
 
 enum {
     AGENT_DECODED_MAX = 4 * 1024 * 1024 /* arena limit for decoding one registration */
@@ -52,22 +52,12 @@ struct agent_queued_write {
 
 static inline bool agent_entry_has_flag(const json_t *entry, const char *flag)
 {
-    return json_is_true(json_object_get(entry, flag));
+    return json_member_is_true(entry, flag);
 }
 
 static inline void agent_entry_set_flag(json_t *entry, const char *flag, bool value)
 {
     (void)json_object_set_new(entry, flag, json_boolean(value));
-}
-
-static inline struct bytes agent_entry_text(const json_t *entry, const char *member)
-{
-    return json_in_text(json_object_get(entry, member));
-}
-
-static inline uint64_t agent_entry_get_ms(const json_t *entry, const char *member)
-{
-    return (uint64_t)json_integer_value(json_object_get(entry, member));
 }
 
 static inline void agent_entry_set_ms(json_t *entry, const char *member, uint64_t ms)
@@ -79,7 +69,7 @@ static inline void agent_entry_set_ms(json_t *entry, const char *member, uint64_
 static inline bool agent_entry_is_check_of(const json_t *entry, struct bytes id)
 {
     return json_object_get(entry, "service") != NULL && !agent_entry_has_flag(entry, "gone") &&
-           bytes_eq(agent_entry_text(entry, "service"), id);
+           bytes_eq(json_member_text(entry, "service"), id);
 }
 
 static inline bool agent_key_is_check(const char *key)

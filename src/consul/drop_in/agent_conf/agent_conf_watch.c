@@ -4,7 +4,7 @@
 #include "agent_conf/agent_conf_priv.h"
 
 #include "http1/http1.h"
-#include "json_in/json_in.h"
+#include "json_in/json_member.h"
 #include "text/text.h"
 #include "url_fetch/url_fetch.h"
 
@@ -35,11 +35,6 @@ static const struct watch_type {
 
 /* clang-format on */
 
-static struct bytes watch_string_field(const json_t *watch, const char *key)
-{
-    return json_in_text(json_object_get(watch, key));
-}
-
 static bool comma_list_contains(const char *list, struct bytes name)
 {
     struct bytes rest = bytes_of_str(list);
@@ -62,12 +57,11 @@ static enum err validate_watch_fields(json_t *watch, const struct watch_type *ty
                                 type->name, BYTES_PRINT(key));
         }
     }
-    if (type->subject != NULL && watch_string_field(watch, type->subject).len == 0) {
+    if (type->subject != NULL && json_member_text(watch, type->subject).len == 0) {
         return err_note_set(note, ERR_BAD_INPUT, "a watch of type %s requires \"%s\"", type->name,
                             type->subject);
     }
-    return watch_string_field(watch, "service").len > 0 &&
-                   watch_string_field(watch, "state").len > 0
+    return json_member_text(watch, "service").len > 0 && json_member_text(watch, "state").len > 0
                ? err_note_set(note, ERR_BAD_INPUT, "set \"service\" or \"state\", but not both")
                : ERR_OK;
 }
@@ -75,18 +69,18 @@ static enum err validate_watch_fields(json_t *watch, const struct watch_type *ty
 /* Validates an http_handler_config block, and adds its "method" and "timeout_ms". */
 static enum err validate_http_handler_config(json_t *http, struct err_note *note)
 {
-    struct bytes timeout = watch_string_field(http, "timeout");
+    struct bytes timeout = json_member_text(http, "timeout");
     uint64_t ms = HANDLER_TIMEOUT_MS;
-    if (!url_fetch_is_valid_url(watch_string_field(http, "path"))) {
+    if (!url_fetch_is_valid_url(json_member_text(http, "path"))) {
         return err_note_set(note, ERR_BAD_INPUT,
                             "http_handler_config.path must be an http or https URL of at most %d "
                             "bytes without a password; put credentials in \"header\"",
                             URL_FETCH_URL_MAX);
     }
-    if (watch_string_field(http, "method").len == 0) {
+    if (json_member_text(http, "method").len == 0) {
         (void)json_object_set_new(http, "method", json_string("POST"));
     }
-    enum http1_method method = http1_method_of(watch_string_field(http, "method"));
+    enum http1_method method = http1_method_of(json_member_text(http, "method"));
     if (method == HTTP1_METHOD_OTHER || method == HTTP1_METHOD_CONNECT) {
         return err_note_set(note, ERR_BAD_INPUT,
                             "http_handler_config.method must be a method such as POST or PUT");
@@ -103,10 +97,10 @@ static enum err validate_http_handler_config(json_t *http, struct err_note *note
 
 static enum err validate_watch_handler(json_t *watch, struct err_note *note)
 {
-    struct bytes kind = watch_string_field(watch, "handler_type");
+    struct bytes kind = json_member_text(watch, "handler_type");
     json_t *http = json_object_get(watch, "http_handler_config");
     bool is_http = bytes_eq_str(kind, "http");
-    int handlers = (watch_string_field(watch, "handler").len > 0) +
+    int handlers = (json_member_text(watch, "handler").len > 0) +
                    (json_array_size(json_object_get(watch, "args")) > 0) + is_http;
     if (kind.len > 0 && !is_http && !bytes_eq_str(kind, "script")) {
         return err_note_set(note, ERR_BAD_INPUT, "handler_type must be \"script\" or \"http\"");
@@ -126,12 +120,12 @@ static enum err validate_watch_handler(json_t *watch, struct err_note *note)
 static enum err watch_write_path(const json_t *watch, const struct watch_type *type, struct buf *to)
 {
     struct bytes last =
-        type->subject != NULL ? watch_string_field(watch, type->subject) : BYTES_LITERAL("");
+        type->subject != NULL ? json_member_text(watch, type->subject) : BYTES_LITERAL("");
     const char *middle = "";
     if (strcmp(type->name, "checks") == 0) {
-        bool of_service = watch_string_field(watch, "service").len > 0;
+        bool of_service = json_member_text(watch, "service").len > 0;
         middle = of_service ? "checks/" : "state/";
-        last = watch_string_field(watch, of_service ? "service" : "state");
+        last = json_member_text(watch, of_service ? "service" : "state");
         last = last.len > 0 ? last : BYTES_LITERAL("any");
     }
     TRY(buf_printf(to, "%s%s", type->path, middle));
@@ -155,19 +149,19 @@ static enum err write_watch_query_url(const json_t *watch, const struct watch_ty
 {
     TRY(watch_write_path(watch, type, to));
     TRY(buf_printf(to, "?%s%s%s", strcmp(type->name, "keyprefix") == 0 ? "recurse&" : "",
-                   json_is_true(json_object_get(watch, "stale")) ? "stale&" : "",
-                   json_is_true(json_object_get(watch, "passingonly")) ? "passing=1&" : ""));
+                   json_member_is_true(watch, "stale") ? "stale&" : "",
+                   json_member_is_true(watch, "passingonly") ? "passing=1&" : ""));
     JSON_IN_FOREACH (tag, json_object_get(watch, "tag")) {
         TRY(watch_write_parameter("tag", json_in_text(tag), to));
     }
-    TRY(watch_write_parameter("dc", watch_string_field(watch, "datacenter"), to));
-    TRY(watch_write_parameter("filter", watch_string_field(watch, "filter"), to));
-    return watch_write_parameter("name", watch_string_field(watch, "name"), to);
+    TRY(watch_write_parameter("dc", json_member_text(watch, "datacenter"), to));
+    TRY(watch_write_parameter("filter", json_member_text(watch, "filter"), to));
+    return watch_write_parameter("name", json_member_text(watch, "name"), to);
 }
 
 enum err agent_conf_watch_add(struct agent_conf *conf, json_t *watch, struct err_note *note)
 {
-    struct bytes name = watch_string_field(watch, "type");
+    struct bytes name = json_member_text(watch, "type");
     size_t row = 0;
     if (comma_list_contains("connect_roots,connect_leaf,agent_service", name)) {
         agent_conf_note_ignored(conf, name, "this type of watch is not supported");

@@ -2,7 +2,7 @@
  * join a cluster. */
 #include "agent_sync/server_list.h"
 
-#include "json_in/json_in.h"
+#include "json_in/json_member.h"
 #include "text/text.h"
 #include "json/json_out.h"
 
@@ -189,7 +189,7 @@ static enum err parse_discovery_message(const struct server_list *servers, struc
                             (int)SERVER_LIST_MESSAGE_MAX);
     }
     TRY(json_in_parse(text, 2, ret_message, note));
-    struct bytes peer_datacenter = json_in_text(json_object_get(*ret_message, "datacenter"));
+    struct bytes peer_datacenter = json_member_text(*ret_message, "datacenter");
     enum err err = ERR_OK;
     if (!bytes_eq_nocase(peer_datacenter, bytes_of_str(servers->datacenter))) {
         err = err_note_set(note, ERR_MISMATCH,
@@ -216,8 +216,8 @@ static struct known_server *update_from_message(struct server_list *servers, con
     }
     server->peer = peer;
     server->expects = (uint32_t)json_integer_value(json_object_get(message, "expects"));
-    server->runs = json_is_true(json_object_get(message, "runs"));
-    server->has_others = json_is_true(json_object_get(message, "has_others"));
+    server->runs = json_member_is_true(message, "runs");
+    server->has_others = json_member_is_true(message, "has_others");
     server->chooses_us = choice.len > 0 && net_addr_eq(&choice, &servers->self.frontend);
     server->last_message_at = now;
     for (size_t i = 0; i < json_array_size(reachable); i++) {
@@ -273,7 +273,7 @@ enum err server_list_apply_discovery_reply(struct server_list *servers,
     if (server != NULL) {
         server->contacted = true;
         server->answered = true;
-        struct bytes founders = json_in_text(json_object_get(message, "founders"));
+        struct bytes founders = json_member_text(message, "founders");
         if (server->runs && !servers->self.runs && founders.len > 0 &&
             founders.len < SERVER_LIST_TEXT_MAX) {
             (void)snprintf(servers->cluster.founders, SERVER_LIST_TEXT_MAX, "%.*s",

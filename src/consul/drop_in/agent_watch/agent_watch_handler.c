@@ -2,6 +2,7 @@
  * request with the data as its body. */
 #include "agent_watch/agent_watch_priv.h"
 
+#include "json_in/json_member.h"
 #include "log/log.h"
 
 #include <errno.h>
@@ -130,17 +131,17 @@ static void webhook_start(struct agent_watch *watch, const json_t *http)
 {
     size_t field_count = build_webhook_headers(watch, json_object_get(http, "header"));
     uint64_t timeout_ms = (uint64_t)json_integer_value(json_object_get(http, "timeout_ms"));
-    watch->custom = (struct url_fetch_overrides){
-        .method = http1_method_of(json_in_text(json_object_get(http, "method"))),
-        .fields = watch->fields,
-        .field_count = field_count,
-        .body = buf_bytes(&watch->data),
-        .unverified = json_is_true(json_object_get(http, "tls_skip_verify")),
-        .cut_body = true};
+    watch->custom =
+        (struct url_fetch_overrides){.method = http1_method_of(json_member_text(http, "method")),
+                                     .fields = watch->fields,
+                                     .field_count = field_count,
+                                     .body = buf_bytes(&watch->data),
+                                     .unverified = json_member_is_true(http, "tls_skip_verify"),
+                                     .cut_body = true};
     watch->fetch.done = webhook_on_done;
     watch->is_fetching = true;
     url_fetch_start(watch->fetcher, &watch->fetch,
-                    &(struct url_fetch_request){.url = json_in_text(json_object_get(http, "path")),
+                    &(struct url_fetch_request){.url = json_member_text(http, "path"),
                                                 .custom = &watch->custom,
                                                 .answer_max = HANDLER_RESPONSE_KEPT,
                                                 .timeout = CLK_MS(timeout_ms)});

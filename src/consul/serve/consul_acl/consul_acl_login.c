@@ -14,7 +14,7 @@
 #include "clk/clk_now.h"
 #include "consul_acl/consul_acl_auth.h"
 #include "consul_common/consul_state.h"
-#include "json_in/json_in.h"
+#include "json_in/json_member.h"
 #include "web/web_url_cache.h"
 
 #include <stdio.h>
@@ -305,11 +305,6 @@ static void fetch_auth_server_path(struct login_request *login,
     buf_done(&url);
 }
 
-static struct bytes json_string_field(const json_t *object, const char *name)
-{
-    return json_in_text(json_object_get(object, name));
-}
-
 /* ---- kubernetes ------------------------------------------------------------------------------ */
 
 static void on_service_account_response(struct login_request *login,
@@ -317,13 +312,12 @@ static void on_service_account_response(struct login_request *login,
                                         const json_t *answer)
 {
     const json_t *about = json_object_get(answer, "metadata");
-    struct bytes name = json_string_field(json_object_get(about, "annotations"),
-                                          "consul.hashicorp.com/service-name");
+    struct bytes name = json_member_text(json_object_get(about, "annotations"),
+                                         "consul.hashicorp.com/service-name");
     struct json_out out;
     struct buf identity;
     (void)method;
-    if (json_string_field(about, "name").len == 0 ||
-        json_string_field(about, "namespace").len == 0) {
+    if (json_member_text(about, "name").len == 0 || json_member_text(about, "namespace").len == 0) {
         refuse_login(login, "annotation lookup failed", "the response is not a service account");
         return;
     }
@@ -331,9 +325,9 @@ static void on_service_account_response(struct login_request *login,
     json_out_init(&out, &identity, false);
     json_out_object(&out);
     json_out_field_object(&out, "serviceaccount");
-    json_out_field_bytes(&out, "namespace", json_string_field(about, "namespace"));
-    json_out_field_bytes(&out, "name", name.len > 0 ? name : json_string_field(about, "name"));
-    json_out_field_bytes(&out, "uid", json_string_field(about, "uid"));
+    json_out_field_bytes(&out, "namespace", json_member_text(about, "namespace"));
+    json_out_field_bytes(&out, "name", name.len > 0 ? name : json_member_text(about, "name"));
+    json_out_field_bytes(&out, "uid", json_member_text(about, "uid"));
     json_out_object_end(&out);
     json_out_object_end(&out);
     continue_with_identity(login, &out);
@@ -357,14 +351,14 @@ static void on_token_review(struct login_request *login, const struct consul_aut
                             const json_t *answer)
 {
     const json_t *status = json_object_get(answer, "status");
-    struct bytes user = json_string_field(json_object_get(status, "user"), "username");
+    struct bytes user = json_member_text(json_object_get(status, "user"), "username");
     bool is_account = bytes_has_prefix(user, BYTES_LITERAL(ACCOUNT_PREFIX));
     struct bytes both = bytes_from(user, is_account ? strlen(ACCOUNT_PREFIX) : user.len);
     struct bytes space = bytes_of(both.data, bytes_find(both, ':'));
     struct bytes name = bytes_from(both, space.len < both.len ? space.len + 1 : space.len);
     char path[URL_FETCH_URL_MAX];
-    if (!json_is_true(json_object_get(status, "authenticated")) ||
-        json_string_field(status, "error").len > 0) {
+    if (!json_member_is_true(status, "authenticated") ||
+        json_member_text(status, "error").len > 0) {
         refuse_login(login, "lookup failed", "service account jwt not valid");
     } else if (!is_valid_kubernetes_name(space) || !is_valid_kubernetes_name(name)) {
         refuse_login(login, "lookup failed", "username returned is not a service account");
@@ -515,9 +509,9 @@ static void on_oidc_discovery_document(struct login_request *login,
                                        const json_t *answer)
 {
     const struct bytes secure = BYTES_LITERAL("https://");
-    struct bytes url = json_string_field(answer, "jwks_uri");
+    struct bytes url = json_member_text(answer, "jwks_uri");
     const char *fault = NULL;
-    if (!bytes_eq(json_string_field(answer, "issuer"), method->url)) {
+    if (!bytes_eq(json_member_text(answer, "issuer"), method->url)) {
         fault = "the discovery document names a different issuer";
     } else if (bytes_has_prefix(method->url, secure) && !bytes_has_prefix(url, secure)) {
         fault = "the discovery document's jwks_uri is not an https URL";

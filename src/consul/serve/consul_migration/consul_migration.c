@@ -3,7 +3,7 @@
 
 #include "access/access_rules.h"
 #include "consul_migration/consul_migration_priv.h"
-#include "json_in/json_in.h"
+#include "json_in/json_member.h"
 #include "text/text.h"
 
 #include <stdarg.h>
@@ -119,18 +119,12 @@ json_t *migration_copy_migrated_fields(enum migration_object_kind kind, const js
     return picked;
 }
 
-const char *migration_string_field(const json_t *object, const char *field)
-{
-    const char *text = json_string_value(json_object_get(object, field));
-    return text != NULL ? text : "";
-}
-
 bool migration_is_builtin(enum migration_object_kind kind, const json_t *object)
 {
     return (kind == MIGRATION_SERVICE &&
-            strcmp(migration_string_field(object, "Service"), "consul") == 0) ||
+            strcmp(json_member_str(object, "Service"), "consul") == 0) ||
            (kind == MIGRATION_POLICY &&
-            strcmp(migration_string_field(object, "ID"), MIGRATION_MANAGEMENT_ID) == 0);
+            strcmp(json_member_str(object, "ID"), MIGRATION_MANAGEMENT_ID) == 0);
 }
 
 void migration_add(struct migration_object_set *migration, enum migration_object_kind kind,
@@ -142,19 +136,19 @@ void migration_add(struct migration_object_set *migration, enum migration_object
     json_t *body = migration_copy_migrated_fields(kind, object);
     if (kind == MIGRATION_QUERY && json_object_get(body, "Session") == NULL) {
         json_decref(name); /* quote the name: the catch-all template's name is empty */
-        name = json_sprintf("\"%s\"", migration_string_field(object, "Name"));
+        name = json_sprintf("\"%s\"", json_member_str(object, "Name"));
     }
     if (kind == MIGRATION_NODE && json_object_size(json_object_get(object, "Meta")) > 0) {
         (void)json_object_set(body, "NodeMeta", json_object_get(object, "Meta"));
     } else if (kind == MIGRATION_SERVICE || kind == MIGRATION_CHECK) {
-        const char *on = migration_string_field(node, "Node");
+        const char *on = json_member_str(node, "Node");
         json_decref(name);
-        name = json_sprintf("%s/%s", on, migration_string_field(object, NAMED_BY[kind]));
+        name = json_sprintf("%s/%s", on, json_member_str(object, NAMED_BY[kind]));
         body = json_pack("{sssbso}", "Node", on, "SkipNodeUpdate", true,
                          kind == MIGRATION_SERVICE ? "Service" : "Check", body);
     }
     bool is_read_only = kind == MIGRATION_POLICY &&
-                        strcmp(migration_string_field(object, "ID"), MIGRATION_READ_ONLY_ID) == 0;
+                        strcmp(json_member_str(object, "ID"), MIGRATION_READ_ONLY_ID) == 0;
     if (!migration_is_builtin(kind, object) && !is_read_only && json_string_length(name) > 0) {
         size_t before = json_object_size(migration->of[kind]);
         (void)json_object_setn_nocheck(migration->of[kind], json_string_value(name),
@@ -206,7 +200,7 @@ json_t *migration_convert_acl_name(const char *name)
 bool migration_applies_in_dc(const json_t *object, const char *datacenter)
 {
     const json_t *list = json_object_get(object, "Datacenters");
-    const char *one = migration_string_field(object, "Datacenter");
+    const char *one = json_member_str(object, "Datacenter");
     bool holds = json_array_size(list) == 0;
     for (size_t i = 0; i < json_array_size(list); i++) {
         holds = holds || bytes_eq_str(json_in_text(json_array_get(list, i)), datacenter);
@@ -232,11 +226,11 @@ bool migration_policy_has_nonwrite_rule(const json_t *policy)
 {
     struct arena arena;
     struct err_note note = {{0}};
-    if (json_is_true(json_object_get(policy, "Idle"))) {
+    if (json_member_is_true(policy, "Idle")) {
         return false;
     }
     arena_init(&arena, RULES_ARENA_CHUNK, RULES_ARENA_MAX);
-    enum err err = access_rules_parse(json_in_text(json_object_get(policy, "Rules")), &arena,
+    enum err err = access_rules_parse(json_member_text(policy, "Rules"), &arena,
                                       fail_if_rule_is_below_write, NULL, &note);
     arena_done(&arena);
     return err != ERR_OK;
@@ -249,11 +243,11 @@ json_t *migration_convert_acl_object(enum migration_object_kind kind, const json
     (void)json_object_del(made, "Idle");
     if (kind == MIGRATION_POLICY || kind == MIGRATION_ROLE) {
         (void)json_object_set_new(made, "Name",
-                                  migration_convert_acl_name(migration_string_field(body, "Name")));
+                                  migration_convert_acl_name(json_member_str(body, "Name")));
     }
     /* Do not migrate a policy that applied in the source data center but would not apply here: it
      * would no longer restrict its tokens. */
-    bool is_idle = json_is_true(json_object_get(body, "Idle"));
+    bool is_idle = json_member_is_true(body, "Idle");
     *ret_why = !is_idle && !migration_applies_in_dc(body, datacenter)
                    ? "it applies only to other datacenters"
                : kind == MIGRATION_TOKEN && json_object_get(body, "Rules") != NULL

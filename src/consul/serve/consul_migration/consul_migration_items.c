@@ -7,7 +7,7 @@
 #include "access/access_table.h"
 #include "consul_common/consul_ops.h"
 #include "consul_migration/consul_migration_priv.h"
-#include "json_in/json_in.h"
+#include "json_in/json_member.h"
 #include "level/level.h"
 #include "restore_merge/restore_merge.h"
 
@@ -40,8 +40,7 @@ static enum err encode_catalog_item(struct migration_items *self,
                                     const struct migration_snapshot_record *record,
                                     struct restore_item *item, struct err_note *why)
 {
-    const struct txn_op op = {.verb = TXN_SET,
-                              .node = json_in_text(json_object_get(record->node, "Node"))};
+    const struct txn_op op = {.verb = TXN_SET, .node = json_member_text(record->node, "Node")};
     json_t *body = migration_copy_migrated_fields(record->kind, record->object);
     struct consul_ops ops;
     struct external_node_node node;
@@ -58,14 +57,14 @@ static enum err encode_catalog_item(struct migration_items *self,
         }
     } else if (record->kind == MIGRATION_SERVICE) {
         item->thing = RESTORE_SERVICE;
-        item->name = json_in_text(json_object_get(record->object, "ID"));
+        item->name = json_member_text(record->object, "ID");
         err = consul_ops_decode_service(&ops, body, &registration);
         if (err == ERR_OK) {
             err = consul_ops_set_service(&ops, op, &registration);
         }
     } else {
         item->thing = RESTORE_CHECK;
-        item->name = json_in_text(json_object_get(record->object, "CheckID"));
+        item->name = json_member_text(record->object, "CheckID");
         err = consul_ops_decode_check(&ops, body, &check, &unused);
         if (err == ERR_OK) {
             err = consul_ops_set_check(&ops, op, &check);
@@ -96,7 +95,7 @@ static enum err encode_acl_item(struct migration_items *self,
     json_t *body = migration_convert_acl_object(record->kind, picked, self->datacenter, &obstacle);
     (void)json_object_set(body, "CreateTime", json_object_get(record->object, "CreateTime"));
     item->thing = RESTORE_ACCESS;
-    item->name = json_in_text(json_object_get(record->object, is_token ? "AccessorID" : "Name"));
+    item->name = json_member_text(record->object, is_token ? "AccessorID" : "Name");
     enum err err = obstacle != NULL
                        ? err_note_set(why, ERR_BAD_INPUT, "%s", obstacle)
                        : consul_acl_encode_restore(body, kind, &self->arena, &self->body, why);
@@ -109,7 +108,7 @@ static enum err encode_item(struct migration_items *self,
                             const struct migration_snapshot_record *record,
                             struct restore_item *item, struct err_note *why)
 {
-    *item = (struct restore_item){.name = json_in_text(json_object_get(record->object, "ID"))};
+    *item = (struct restore_item){.name = json_member_text(record->object, "ID")};
     switch ((int)record->kind) {
     case MIGRATION_KEY:
         *item = (struct restore_item){.thing = RESTORE_KEY, .name = record->key};
@@ -121,14 +120,14 @@ static enum err encode_item(struct migration_items *self,
                    : kv_record_encode(&record->of_key, &self->body);
     case MIGRATION_SESSION:
         item->thing = RESTORE_SESSION;
-        item->node = json_in_text(json_object_get(record->object, "Node"));
+        item->node = json_member_text(record->object, "Node");
         return consul_session_encode_restore(record->object, &self->body, why);
     case MIGRATION_QUERY:
         item->thing = RESTORE_QUERY;
         return consul_query_encode_restore(record->object, &self->body, why);
     case MIGRATION_METHOD:
         item->thing = RESTORE_ACCESS;
-        item->name = json_in_text(json_object_get(record->object, "Name"));
+        item->name = json_member_text(record->object, "Name");
         return consul_method_encode_restore(record->object, &self->body, why);
     case MIGRATION_BINDING:
         item->thing = RESTORE_ACCESS;
@@ -153,9 +152,9 @@ static uint64_t estimate_restore_cost(struct migration_items *self,
         hash = (hash * 31 + (node.data[i] | 0x20U)) % ITEMS_NODE_BUCKETS; /* case-insensitive */
     }
     self->services_on[hash] += record->kind == MIGRATION_SERVICE ? 1 : 0;
-    bool touches_all = record->kind == MIGRATION_NODE ||
-                       (record->kind == MIGRATION_CHECK &&
-                        migration_string_field(record->object, "ServiceID")[0] == '\0');
+    bool touches_all =
+        record->kind == MIGRATION_NODE || (record->kind == MIGRATION_CHECK &&
+                                           json_member_str(record->object, "ServiceID")[0] == '\0');
     return ITEMS_CATALOG_WEIGHT + (touches_all ? self->services_on[hash] : 0);
 }
 
@@ -171,7 +170,7 @@ static enum err add_acl_dependency_item(struct migration_items *self,
     bool is_needed =
         record->kind == MIGRATION_ROLE ||
         (record->kind == MIGRATION_POLICY && migration_policy_has_nonwrite_rule(record->object));
-    if (!is_needed || !access_id_parse(json_in_text(json_object_get(record->object, "ID")), &id)) {
+    if (!is_needed || !access_id_parse(json_member_text(record->object, "ID"), &id)) {
         return ERR_OK;
     }
     memcpy(body + 1, id.bytes, sizeof(id.bytes));

@@ -3,7 +3,7 @@
  * Consul's JSON shows each invalid byte as U+FFFD, so distinct keys can look the same. A URL can
  * hold any byte, however, so the original byte is found by listing each possible prefix. */
 #include "consul_migration/consul_migration_priv.h"
-#include "json_in/json_in.h"
+#include "json_in/json_member.h"
 
 #define REPLACEMENT BYTES_LITERAL("\xef\xbf\xbd")
 
@@ -163,8 +163,8 @@ enum err migration_add_keys(struct migration_source *source, const json_t *entri
     json_t *groups = json_object();
     for (size_t i = 0; i < json_array_size(entries); i++) {
         json_t *entry = json_array_get(entries, i);
-        const char *key = migration_string_field(entry, "Key");
-        if (find_replacement_character(json_in_text(json_object_get(entry, "Key"))) == NULL) {
+        const char *key = json_member_str(entry, "Key");
+        if (find_replacement_character(json_member_text(entry, "Key")) == NULL) {
             migration_add(migration, MIGRATION_KEY, entry, NULL);
         } else if (json_object_get(groups, key) == NULL) {
             (void)json_object_set_new(groups, key, json_pack("[O]", entry));

@@ -3,6 +3,7 @@
 #define CONSUL_MIGRATION_CONSUL_MIGRATION_PRIV_H
 
 #include "consul_migration/consul_migration.h"
+#include "json_in/json_member.h"
 
 enum {
     MIGRATION_BATCH = 64 /* maximum number of concurrent requests */
@@ -22,8 +23,6 @@ const char *migration_kind_name(enum migration_object_kind kind);
  * key, Flags is a string and Value is base64. */
 void migration_add(struct migration_object_set *migration, enum migration_object_kind kind,
                    const json_t *object, const json_t *node);
-/* Returns a string field of `object` (borrowed), or "" if the field is missing or not a string. */
-const char *migration_string_field(const json_t *object, const char *field);
 /* True for the built-in objects that every cluster has: the service "consul" and the management
  * policy. */
 bool migration_is_builtin(enum migration_object_kind kind, const json_t *object);

@@ -157,7 +157,7 @@ static enum err emit_record(struct migration_snapshot_parser *reader,
                                   go_time_to_json(unpack_bytes(find_map_field(packed, TIMES[i]))));
     }
     if (kind == MIGRATION_NODE && reader->datacenter == NULL &&
-        migration_string_field(object, "Datacenter")[0] != '\0') {
+        json_member_str(object, "Datacenter")[0] != '\0') {
         reader->datacenter = json_incref(json_object_get(object, "Datacenter"));
     } else if (kind == MIGRATION_POLICY) {
         migration_mark_if_for_other_dc(

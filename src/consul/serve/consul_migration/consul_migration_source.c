@@ -5,7 +5,7 @@
  * and a second endpoint counts no more entries. Rationale:
  * docs/adr/0064-imports-check-their-source.md. */
 #include "consul_migration/consul_migration_priv.h"
-#include "json_in/json_in.h"
+#include "json_in/json_member.h"
 #include "text/text.h"
 
 #include <stdio.h>
@@ -94,7 +94,7 @@ static enum err detect_replaced_cluster(struct migration_source *source, struct 
     bool is_same = json_object_size(source->servers) == 0;
     enum err err = migration_http_get_json(&source->api, "/v1/catalog/service/consul", &list, note);
     for (size_t i = 0; i < json_array_size(list); i++) {
-        const char *id = migration_string_field(json_array_get(list, i), "ID");
+        const char *id = json_member_str(json_array_get(list, i), "ID");
         is_same = is_same || json_object_get(source->servers, id) != NULL;
         (void)json_object_set_new(servers, id, json_true());
     }
@@ -138,7 +138,7 @@ static enum err confirm_unfetched_were_deleted(struct migration_source *source,
     json_t *list = NULL;
     enum err err = fetch_source_list(source, reading->list, &list, note);
     for (size_t i = 0; i < json_array_size(list); i++) {
-        const char *name = migration_string_field(json_array_get(list, i), reading->field);
+        const char *name = json_member_str(json_array_get(list, i), reading->field);
         if (json_object_get(lost, name) != NULL) {
             migration_set_incomplete_reason(&source->gap,
                                             "%s lists %.80s, but %s does not return it",
@@ -158,15 +158,14 @@ static enum err fetch_full_items_of_list(struct migration_source *source,
     json_t *list = *objects;
     json_t *lost = json_object();
     for (size_t i = 0; i < json_array_size(list); i++) {
-        migration_get_batch_add(
-            batch, reading->item,
-            json_in_text(json_object_get(json_array_get(list, i), reading->field)), NULL);
+        migration_get_batch_add(batch, reading->item,
+                                json_member_text(json_array_get(list, i), reading->field), NULL);
     }
     enum err err = migration_get_batch_send_and_free(batch, objects);
     for (size_t i = 0; i < json_array_size(*objects); i++) {
         if (!json_is_object(json_array_get(*objects, i))) {
             (void)json_object_set_new(
-                lost, migration_string_field(json_array_get(list, i), reading->field), json_true());
+                lost, json_member_str(json_array_get(list, i), reading->field), json_true());
         }
     }
     if (err == ERR_OK && json_object_size(lost) > 0) {
@@ -255,9 +254,9 @@ enum err migration_report_namespaces(const struct http_call *api, struct migrati
     enum err err = migration_get_batch_send_and_free(batch, &answers);
     for (size_t i = 0; i < count && err == ERR_OK; i++) {
         const json_t *list = json_array_get(answers, i);
-        const char *own = migration_string_field(json_array_get(answers, count), SCOPES[i].field);
+        const char *own = json_member_str(json_array_get(answers, count), SCOPES[i].field);
         for (size_t k = 0; k < json_array_size(list); k++) {
-            const char *name = migration_string_field(json_array_get(list, k), "Name");
+            const char *name = json_member_str(json_array_get(list, k), "Name");
             if (strcmp(name, own[0] != '\0' ? own : "default") != 0) {
                 report->left_out(report, SCOPES[i].what, bytes_of_str(name),
                                  BYTES_LITERAL("an import reads only the namespace and partition "
@@ -302,7 +301,7 @@ static json_t *service_names(const struct migration_object_set *migration)
     for (void *at = json_object_iter(instances); at != NULL;
          at = json_object_iter_next(instances, at)) {
         const json_t *service = json_object_get(json_object_iter_value(at), "Service");
-        (void)json_object_set_new(names, migration_string_field(service, "Service"), json_true());
+        (void)json_object_set_new(names, json_member_str(service, "Service"), json_true());
     }
     return names;
 }
@@ -472,7 +471,7 @@ static enum err fetch_surviving_objects(struct migration_source *source,
     json_t *answers = NULL;
     batch->is_optional = true;
     for (void *at = json_object_iter(copies); at != NULL; at = json_object_iter_next(copies, at)) {
-        const char *id = migration_string_field(json_object_iter_value(at), LOOKUPS[kind].field);
+        const char *id = json_member_str(json_object_iter_value(at), LOOKUPS[kind].field);
         if (id[0] != '\0') {
             migration_get_batch_add(batch, LOOKUPS[kind].path, bytes_of_str(id),
                                     kind == MIGRATION_QUERY ? "/explain" : NULL);

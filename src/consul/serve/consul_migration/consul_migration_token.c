@@ -5,7 +5,7 @@
  * either a rule for the empty prefix or the default policy allows the remaining names. */
 #include "access/access_rules.h"
 #include "consul_migration/consul_migration_priv.h"
-#include "json_in/json_in.h"
+#include "json_in/json_member.h"
 
 #include <stdio.h>
 
@@ -47,7 +47,7 @@ static void permissions_add_policy_rules(struct token_permissions *self, const j
 {
     struct arena arena;
     struct err_note why = {{0}};
-    if (json_is_true(json_object_get(holder, "Idle"))) {
+    if (json_member_is_true(holder, "Idle")) {
         return;
     }
     if (migration_is_builtin(MIGRATION_POLICY, holder)) {
@@ -58,12 +58,12 @@ static void permissions_add_policy_rules(struct token_permissions *self, const j
         return;
     }
     arena_init(&arena, RULES_ARENA_CHUNK, RULES_ARENA_MAX);
-    enum err err = access_rules_parse(json_in_text(json_object_get(holder, "Rules")), &arena,
+    enum err err = access_rules_parse(json_member_text(holder, "Rules"), &arena,
                                       permissions_add_rule, self, &why);
     arena_done(&arena);
     if (err != ERR_OK && err != ERR_UNSUPPORTED) {
         migration_set_incomplete_reason(&self->unreadable, "%.40s: %.80s",
-                                        migration_string_field(holder, "Name"), why.text);
+                                        json_member_str(holder, "Name"), why.text);
     }
 }
 
@@ -78,7 +78,7 @@ static enum err fetch_linked_objects(const struct http_call *api, const char *pa
         if (migration_is_builtin(MIGRATION_POLICY, link)) {
             (void)json_array_append(objects, link);
         } else {
-            migration_get_batch_add(batch, path, json_in_text(json_object_get(link, "ID")), NULL);
+            migration_get_batch_add(batch, path, json_member_text(link, "ID"), NULL);
         }
     }
     enum err err = migration_get_batch_send_and_free(batch, &answers);

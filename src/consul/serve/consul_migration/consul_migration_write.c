@@ -1,7 +1,7 @@
 /* Writes a migration to this cluster. New and changed objects are written first, in the order of
  * their kinds. Objects deleted at the source are then removed, in reverse order. */
 #include "consul_migration/consul_migration_priv.h"
-#include "json_in/json_in.h"
+#include "json_in/json_member.h"
 #include "restore_merge/restore_merge.h"
 
 #include <stdio.h>
@@ -60,8 +60,8 @@ static void mark_dependents_stale(const struct category_import_state *self, stru
                                   enum migration_object_kind of)
 {
     const char *key = (const char *)name.data;
-    const char *id = migration_string_field(
-        json_object_getn(self->move->wanted->of[self->kind], key, name.len), "ID");
+    const char *id =
+        json_member_str(json_object_getn(self->move->wanted->of[self->kind], key, name.len), "ID");
     json_t *objects = self->move->copied->of[of];
     if (json_object_getn(self->move->copied->of[self->kind], key, name.len) != NULL) {
         return;
@@ -73,8 +73,8 @@ static void mark_dependents_stale(const struct category_import_state *self, stru
             json_object_get(object, self->kind == MIGRATION_POLICY ? "Policies" : "Roles");
         bool is_missing = false;
         for (size_t i = 0; i < json_array_size(links); i++) {
-            is_missing = is_missing ||
-                         strcmp(migration_string_field(json_array_get(links, i), "ID"), id) == 0;
+            is_missing =
+                is_missing || strcmp(json_member_str(json_array_get(links, i), "ID"), id) == 0;
         }
         if (is_missing) {
             json_t *stale = json_copy(object);
@@ -117,13 +117,13 @@ static void put_or_delete_key(struct category_import_state *self, struct bytes n
 {
     char query[48];
     (void)snprintf(query, sizeof(query), "?flags=%llu",
-                   strtoull(migration_string_field(body, "Flags"), NULL, 10));
+                   strtoull(json_member_str(body, "Flags"), NULL, 10));
     const struct migration_http_request request = {
         .method = self->removes ? HTTP1_METHOD_DELETE : HTTP1_METHOD_PUT,
         .path = "/v1/kv/",
         .rest = name,
         .query = self->removes ? NULL : query,
-        .base64 = self->removes ? BYTES_LITERAL("") : json_in_text(json_object_get(body, "Value")),
+        .base64 = self->removes ? BYTES_LITERAL("") : json_member_text(body, "Value"),
         .about = name};
     migration_batch_add(&self->batch, &request);
 }
@@ -134,8 +134,8 @@ static void put_or_delete_key(struct category_import_state *self, struct bytes n
 static void put_or_delete_catalog_entry(struct category_import_state *self, struct bytes name,
                                         const json_t *body)
 {
-    const char *node = migration_string_field(body, "Node");
-    const char *check = migration_string_field(json_object_get(body, "Check"), "CheckID");
+    const char *node = json_member_str(body, "Node");
+    const char *check = json_member_str(json_object_get(body, "Check"), "CheckID");
     if (json_object_get(self->members, node) != NULL) {
         if (self->kind == MIGRATION_SERVICE && !self->removes) {
             report_skipped_object(
@@ -148,7 +148,7 @@ static void put_or_delete_catalog_entry(struct category_import_state *self, stru
     }
     json_t *gone =
         json_pack("{ssssss}", "Node", node, "ServiceID",
-                  migration_string_field(json_object_get(body, "Service"), "ID"), "CheckID", check);
+                  json_member_str(json_object_get(body, "Service"), "ID"), "CheckID", check);
     const struct migration_http_request request = {.method = HTTP1_METHOD_PUT,
                                                    .path = self->removes ? "/v1/catalog/deregister"
                                                                          : "/v1/catalog/register",
@@ -162,7 +162,7 @@ static void put_or_delete_catalog_entry(struct category_import_state *self, stru
 
 static const char *target_datacenter(const struct category_import_state *self)
 {
-    return migration_string_field(json_object_get(self->self, "Config"), "Datacenter");
+    return json_member_str(json_object_get(self->self, "Config"), "Datacenter");
 }
 
 /* Converts links by ID into links by name, because objects get new IDs in this cluster. Drops links
@@ -174,7 +174,7 @@ static json_t *convert_links_to_names(const struct category_import_state *self, 
     json_t *objects = self->move->wanted->of[kind];
     json_t *named = json_array();
     for (size_t i = 0; i < json_array_size(links); i++) {
-        const char *id = migration_string_field(json_array_get(links, i), "ID");
+        const char *id = json_member_str(json_array_get(links, i), "ID");
         if (strcmp(id, MIGRATION_READ_ONLY_ID) == 0) {
             (void)json_array_append_new(named, json_pack("{ss}", "ID", id));
             continue;
@@ -183,7 +183,7 @@ static json_t *convert_links_to_names(const struct category_import_state *self, 
         for (void *at = json_object_iter(objects); at != NULL && name == NULL;
              at = json_object_iter_next(objects, at)) {
             const json_t *object = json_object_iter_value(at);
-            bool is_it = strcmp(migration_string_field(object, "ID"), id) == 0 &&
+            bool is_it = strcmp(json_member_str(object, "ID"), id) == 0 &&
                          json_object_get(self->move->copied->of[kind], json_object_iter_key(at));
             name = is_it ? json_object_iter_key(at) : NULL;
         }
@@ -203,13 +203,12 @@ static bool lacks_restricting_policy_or_role(const struct category_import_state 
     json_t *objects = self->move->wanted->of[kind];
     bool is_missing = false;
     for (size_t i = 0; i < json_array_size(links); i++) {
-        const char *id = migration_string_field(json_array_get(links, i), "ID");
+        const char *id = json_member_str(json_array_get(links, i), "ID");
         void *at = json_object_iter(objects);
         if (strcmp(id, MIGRATION_MANAGEMENT_ID) == 0 || strcmp(id, MIGRATION_READ_ONLY_ID) == 0) {
             continue;
         }
-        while (at != NULL &&
-               strcmp(migration_string_field(json_object_iter_value(at), "ID"), id) != 0) {
+        while (at != NULL && strcmp(json_member_str(json_object_iter_value(at), "ID"), id) != 0) {
             at = json_object_iter_next(objects, at);
         }
         if (at == NULL) {
@@ -229,17 +228,16 @@ static void put_or_delete_acl_object(struct category_import_state *self, struct 
 {
     char path[32];
     const char *why = NULL;
-    const char *secret = migration_string_field(body, "SecretID");
+    const char *secret = json_member_str(body, "SecretID");
     json_t *made = migration_convert_acl_object(self->kind, body, target_datacenter(self), &why);
-    const char *called = migration_string_field(made, self->kind == MIGRATION_TOKEN ? "AccessorID"
-                                                      : self->kind == MIGRATION_BINDING ? "ID"
-                                                                                        : "Name");
-    struct bytes id = json_in_text(json_object_get(self->ids[self->kind], called));
-    bool stays = id.len == 0 ||
-                 bytes_eq_str(id, migration_string_field(self->caller, "AccessorID")) ||
+    const char *called = json_member_str(made, self->kind == MIGRATION_TOKEN     ? "AccessorID"
+                                               : self->kind == MIGRATION_BINDING ? "ID"
+                                                                                 : "Name");
+    struct bytes id = json_member_text(self->ids[self->kind], called);
+    bool stays = id.len == 0 || bytes_eq_str(id, json_member_str(self->caller, "AccessorID")) ||
                  (self->kind == MIGRATION_TOKEN && bytes_eq_str(id, MIGRATION_ANONYMOUS_ID)) ||
                  (self->kind == MIGRATION_METHOD &&
-                  bytes_eq_str(id, migration_string_field(self->caller, "AuthMethod")));
+                  bytes_eq_str(id, json_member_str(self->caller, "AuthMethod")));
     if (self->kind == MIGRATION_TOKEN && id.len == 0 && (secret[0] == '\0' || secret[0] == '<')) {
         why = "its secret is hidden: use a token that has acl = \"write\"";
     }
@@ -251,7 +249,7 @@ static void put_or_delete_acl_object(struct category_import_state *self, struct 
     }
     /* The auth method must have been copied. A local method with the same name is no substitute,
      * because it trusts other issuers. */
-    const char *method = migration_string_field(body, "AuthMethod");
+    const char *method = json_member_str(body, "AuthMethod");
     if (method[0] != '\0' &&
         json_object_get(self->move->copied->of[MIGRATION_METHOD], method) == NULL) {
         why = "its auth method was not imported";
@@ -286,8 +284,7 @@ static void put_or_delete_acl_object(struct category_import_state *self, struct 
 static void put_or_delete_prepared_query(struct category_import_state *self, struct bytes name,
                                          const json_t *body)
 {
-    struct bytes id = json_in_text(
-        json_object_get(self->ids[MIGRATION_QUERY], migration_string_field(body, "Name")));
+    struct bytes id = json_member_text(self->ids[MIGRATION_QUERY], json_member_str(body, "Name"));
     const struct migration_http_request request = {.method = self->removes ? HTTP1_METHOD_DELETE
                                                              : id.len > 0  ? HTTP1_METHOD_PUT
                                                                            : HTTP1_METHOD_POST,
@@ -300,7 +297,7 @@ static void put_or_delete_prepared_query(struct category_import_state *self, str
     } else if (json_object_get(body, "Session") != NULL) {
         report_skipped_object(
             self, name, BYTES_LITERAL("it is bound to a session, and sessions are not imported"));
-    } else if (migration_string_field(body, "Token")[0] == '<') {
+    } else if (json_member_str(body, "Token")[0] == '<') {
         report_skipped_object(self, name, BYTES_LITERAL("its token is hidden"));
     } else {
         migration_batch_add(&self->batch, &request);
@@ -319,9 +316,8 @@ static enum err fetch_field_map(struct category_import_state *self, const char *
     *ret_by = items != NULL ? json_object() : NULL;
     JSON_IN_FOREACH (item, items) {
         /* skip queries that belong to a session */
-        if (migration_string_field(item, "Session")[0] == '\0') {
-            (void)json_object_set(*ret_by, migration_string_field(item, by),
-                                  json_object_get(item, field));
+        if (json_member_str(item, "Session")[0] == '\0') {
+            (void)json_object_set(*ret_by, json_member_str(item, by), json_object_get(item, field));
         }
     }
     json_decref(items);

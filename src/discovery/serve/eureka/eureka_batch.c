@@ -8,7 +8,7 @@
  * the same instance run in order. Source: Netflix Eureka's PeerReplicationResource. */
 #include "eureka/eureka_priv.h"
 
-#include "json_in/json_in.h"
+#include "json_in/json_member.h"
 #include "web/web_access.h"
 
 struct replication_batch_item {
@@ -151,12 +151,12 @@ static void parse_batch_item(struct replication_batch *batch, const json_t *row,
                              struct replication_batch_item *item)
 {
     struct eureka_instance_operation *change = &item->change;
-    struct bytes action = json_in_text(json_object_get(row, "action"));
+    struct bytes action = json_member_text(row, "action");
     *item = (struct replication_batch_item){.batch = batch,
                                             .info = json_object_get(row, "instanceInfo")};
     *change = (struct eureka_instance_operation){.frontend = eureka_frontend_of(&batch->request),
                                                  .call = &batch->call,
-                                                 .id = json_in_text(json_object_get(row, "id")),
+                                                 .id = json_member_text(row, "id"),
                                                  .replicated = true,
                                                  .done = on_item_done};
     while (change->action < EUREKA_METADATA &&
@@ -164,10 +164,8 @@ static void parse_batch_item(struct replication_batch *batch, const json_t *row,
         change->action++;
     }
     (void)eureka_parse_number(json_object_get(row, "lastDirtyTimestamp"), &change->dirty_ms);
-    const bool has_state =
-        registry_state_parse(json_in_text(json_object_get(row, "status")), &change->state);
-    if (!eureka_app_to_service_key(json_in_text(json_object_get(row, "appName")), item->key,
-                                   &change->app) ||
+    const bool has_state = registry_state_parse(json_member_text(row, "status"), &change->state);
+    if (!eureka_app_to_service_key(json_member_text(row, "appName"), item->key, &change->app) ||
         change->id.len == 0 || change->action == EUREKA_METADATA) {
         fail_batch_item(item, ERR_BAD_INPUT, "appName, id and a valid action are required");
     } else if (change->action == EUREKA_OVERRIDE && !has_state) {

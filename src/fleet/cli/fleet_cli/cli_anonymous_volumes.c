@@ -5,7 +5,7 @@
 #include "fleet_cli/cli_volume.h"
 #include "image_config/image_database.h"
 #include "image_config/image_volumes.h"
-#include "json_in/json_in.h"
+#include "json_in/json_member.h"
 #include "level/level.h"
 
 #include <stdio.h>
@@ -14,14 +14,9 @@
 
 _Static_assert(FLEET_DETACHED_KEPT_MS == 7 * 24 * 3600 * 1000, "messages name the time");
 
-static bool is_set(const json_t *object, const char *key)
-{
-    return json_is_true(json_object_get(object, key));
-}
-
 static bool has_current_data(const json_t *volume)
 {
-    return is_set(volume, "has_data") && !is_set(volume, "detached");
+    return json_member_is_true(volume, "has_data") && !json_member_is_true(volume, "detached");
 }
 
 /* What the cluster has for a service. Members may be NULL. */
@@ -117,7 +112,8 @@ static bool exceeds_count(const json_t *volumes, const json_t *volume, uint64_t 
             older += client_number(other, "host_number") < client_number(volume, "host_number");
         }
     }
-    return count > 0 && (is_set(volume, "keeps_oldest") ? older >= count : all > count);
+    return count > 0 &&
+           (json_member_is_true(volume, "keeps_oldest") ? older >= count : all > count);
 }
 
 bool cli_anonymous_warn_of_action(const struct cli_work *work, const char *service,
@@ -141,7 +137,7 @@ bool cli_anonymous_warn_of_action(const struct cli_work *work, const char *servi
             effect = "a later deployment will not get";
         } else if (action == CLI_ANONYMOUS_SCALE && exceeds_count(volumes, volume, count)) {
             effect = "scaling down can leave behind";
-        } else if (action == CLI_ANONYMOUS_REPLACE && is_set(volume, "overlaps")) {
+        } else if (action == CLI_ANONYMOUS_REPLACE && json_member_is_true(volume, "overlaps")) {
             effect = "without \"rollout.order: stop-first\", the new instance starts without";
         }
         if (effect != NULL) {
@@ -163,7 +159,7 @@ bool cli_anonymous_warn_of_drain(const struct cli_work *work, uint64_t node, jso
         if (!has_current_data(volume) || client_number(volume, "node_id") != node) {
             continue;
         }
-        if (is_set(volume, "pins") || json_object_get(tied, service) != NULL) {
+        if (json_member_is_true(volume, "pins") || json_object_get(tied, service) != NULL) {
             (void)client_fail(&work->client, CLIENT_OK,
                               "warning: %s stays on %s with the data in %s, which is in the "
                               "anonymous volume %s. To move it, back it up, restore it into a "
@@ -182,14 +178,6 @@ bool cli_anonymous_warn_of_drain(const struct cli_work *work, uint64_t node, jso
 
 /* ---- deploy ---------------------------------------------------------------------------------- */
 
-static json_t *get_or_add(json_t *object, const char *key, json_t *(*make)(void))
-{
-    if (json_object_get(object, key) == NULL) {
-        check_allocated(json_object_set_new(object, key, make()) == 0);
-    }
-    return json_object_get(object, key);
-}
-
 /* Before feature version 4, the import made an anonymous volume a named one. Keeps such a volume of
  * the deployed release, and returns true, if the imported file now has `path` in its place. */
 static bool adopt_named_volume(struct deploy_service_definition *s,
@@ -206,7 +194,7 @@ static bool adopt_named_volume(struct deploy_service_definition *s,
         const size_t colon = bytes_find(text, ':');
         if (is_listed && s->manifest.project.len > 0 && s->manifest.scale.max <= 1 &&
             colon < text.len && bytes_eq(bytes_from(text, colon + 1), path)) {
-            (void)json_array_append_new(get_or_add(s->json, "volumes", json_array),
+            (void)json_array_append_new(json_member_get_or_add(s->json, "volumes", json_array),
                                         json_deep_copy(entry));
             cli_fleet_print(&s->work, "%.*s stays in the volume %.*s", BYTES_PRINT(path),
                             (int)colon, (const char *)text.data);
@@ -309,7 +297,7 @@ static void warn_of_removed_data(const struct deploy_service_definition *s,
 {
     const json_t *volumes = json_object_get(state->volumes, CLI_ANONYMOUS_VOLUMES);
     JSON_IN_FOREACH (volume, volumes) {
-        if (state->service == NULL && is_set(volume, "has_data") &&
+        if (state->service == NULL && json_member_is_true(volume, "has_data") &&
             cli_fleet_field_is(volume, "service", s->name)) {
             (void)client_fail(&s->work.client, CLIENT_OK,
                               "warning: %s starts without the data that it had in %s before its "
@@ -366,8 +354,8 @@ static void review_paths(struct deploy_service_definition *s, const struct image
         describe_path(s, &state, path, is_chosen);
         warn_of_database(s, image, path);
         if (is_chosen) {
-            (void)json_object_set_new(get_or_add(s->json, "rollout", json_object), "order",
-                                      json_string("stop-first"));
+            (void)json_object_set_new(json_member_get_or_add(s->json, "rollout", json_object),
+                                      "order", json_string("stop-first"));
         }
     }
     deployed_state_done(&state);

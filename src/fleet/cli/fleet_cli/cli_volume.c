@@ -3,7 +3,7 @@
 
 #include "cli_common/cli_project.h"
 #include "grid/grid.h"
-#include "json_in/json_in.h"
+#include "json_in/json_member.h"
 #include "manifest/manifest_project.h"
 
 #include <stdio.h>
@@ -122,7 +122,7 @@ json_t *cli_volume_pinned_services(const struct cli_work *work, uint64_t node)
         (void)client_fail(&work->client, CLIENT_OK, "warning: volume %s stays on %s",
                           client_text(volume, "name"), client_text(volume, "node"));
         JSON_IN_FOREACH (service, services) {
-            if (json_is_true(json_object_get(service, "enabled"))) {
+            if (json_member_is_true(service, "enabled")) {
                 (void)json_object_set(tied, client_text(service, "name"), json_true());
             }
         }
@@ -137,7 +137,7 @@ static void add_services_cell(struct grid *grid, const json_t *volume, const cha
     buf_init(&text, SIZE_MAX);
     const json_t *services = json_object_get(volume, key);
     JSON_IN_FOREACH (service, services) {
-        const bool is_enabled = json_is_true(json_object_get(service, "enabled"));
+        const bool is_enabled = json_member_is_true(service, "enabled");
         CHECK_OK(buf_printf(&text, "%s%s%s", text.len > 0 ? ", " : "", client_text(service, "name"),
                             is_enabled ? "" : " (stopped)"));
     }
@@ -159,8 +159,8 @@ static const char *describe_backup(const json_t *backup, char dest[BACKUP_DESCRI
                    cli_fleet_format_age(cli_fleet_time_field(backup, "time"), age),
                    client_text(backup, "where"),
                    cli_fleet_field_is(backup, "state", "same_node") ? " (no second copy)" : "",
-                   json_is_true(json_object_get(backup, "consistent")) ? "consistent"
-                                                                       : "may be inconsistent");
+                   json_member_is_true(backup, "consistent") ? "consistent"
+                                                             : "may be inconsistent");
     text_hide_controls((uint8_t *)dest, strlen(dest));
     return dest;
 }

@@ -176,7 +176,7 @@ enum err jwt_validate_claims(const struct jwt *jwt, const struct jwt_requirement
         !array_contains_string(json_object_get(jwt->header, "alg"), requirements->algorithms)) {
         fault = "unsupported signing algorithm (alg)";
     } else if (requirements->issuer.len > 0 &&
-               !bytes_eq(jwt_string_member(jwt->claims, "iss"), requirements->issuer)) {
+               !bytes_eq(json_member_text(jwt->claims, "iss"), requirements->issuer)) {
         fault = "invalid issuer claim (iss)";
     } else if (fault == NULL) {
         fault = audience_error(json_object_get(jwt->claims, "aud"), requirements);

@@ -140,7 +140,7 @@ static BIGNUM *decode_jwk_bignum(const json_t *jwk, const char *name)
 {
     struct buf raw;
     buf_init(&raw, NUMBER_BYTES_MAX);
-    bool ok = jwt_base64url_decode(jwt_string_member(jwk, name), &raw) && raw.len > 0;
+    bool ok = jwt_base64url_decode(json_member_text(jwk, name), &raw) && raw.len > 0;
     BIGNUM *number = ok ? BN_bin2bn(raw.data, (int)raw.len, NULL) : NULL;
     buf_done(&raw);
     return number;
@@ -174,12 +174,12 @@ static EVP_PKEY *parse_curve_jwk(const json_t *jwk, bool is_edwards)
     struct buf point;
     EVP_PKEY *key = NULL;
     buf_init(&point, NUMBER_BYTES_MAX);
-    bool ok = bytes_to_cstr(jwt_string_member(jwk, "crv"), curve, sizeof(curve)) == ERR_OK &&
+    bool ok = bytes_to_cstr(json_member_text(jwk, "crv"), curve, sizeof(curve)) == ERR_OK &&
               (is_edwards || buf_append(&point, BYTES_LITERAL("\x04")) == ERR_OK) &&
-              jwt_base64url_decode(jwt_string_member(jwk, "x"), &point);
+              jwt_base64url_decode(json_member_text(jwk, "x"), &point);
     if (ok && is_edwards && strcmp(curve, "Ed25519") == 0) {
         key = EVP_PKEY_new_raw_public_key(EVP_PKEY_ED25519, NULL, point.data, point.len);
-    } else if (ok && !is_edwards && jwt_base64url_decode(jwt_string_member(jwk, "y"), &point)) {
+    } else if (ok && !is_edwards && jwt_base64url_decode(json_member_text(jwk, "y"), &point)) {
         OSSL_PARAM parameters[] = {
             OSSL_PARAM_construct_utf8_string(OSSL_PKEY_PARAM_GROUP_NAME, curve, 0),
             OSSL_PARAM_construct_octet_string(OSSL_PKEY_PARAM_PUB_KEY, point.data, point.len),
@@ -192,7 +192,7 @@ static EVP_PKEY *parse_curve_jwk(const json_t *jwk, bool is_edwards)
 
 static EVP_PKEY *parse_jwk(const json_t *jwk)
 {
-    struct bytes type = jwt_string_member(jwk, "kty");
+    struct bytes type = json_member_text(jwk, "kty");
     bool is_edwards = bytes_eq_str(type, "OKP");
     return bytes_eq_str(type, "RSA")                ? parse_rsa_jwk(jwk)
            : is_edwards || bytes_eq_str(type, "EC") ? parse_curve_jwk(jwk, is_edwards)
@@ -203,12 +203,12 @@ static EVP_PKEY *parse_jwk(const json_t *jwk)
  * section 4). */
 static bool jwk_matches_token(const json_t *jwk, const struct jwt *jwt)
 {
-    struct bytes use = jwt_string_member(jwk, "use");
-    struct bytes algorithm = jwt_string_member(jwk, "alg");
-    struct bytes id = jwt_string_member(jwt->header, "kid");
+    struct bytes use = json_member_text(jwk, "use");
+    struct bytes algorithm = json_member_text(jwk, "alg");
+    struct bytes id = json_member_text(jwt->header, "kid");
     return (use.len == 0 || bytes_eq_str(use, "sig")) &&
-           (algorithm.len == 0 || bytes_eq(algorithm, jwt_string_member(jwt->header, "alg"))) &&
-           (id.len == 0 || bytes_eq(id, jwt_string_member(jwk, "kid")));
+           (algorithm.len == 0 || bytes_eq(algorithm, json_member_text(jwt->header, "alg"))) &&
+           (id.len == 0 || bytes_eq(id, json_member_text(jwk, "kid")));
 }
 
 /* ---- signatures ------------------------------------------------------------------------------ */
@@ -307,7 +307,7 @@ bool jwt_verify_signature(const struct jwt *jwt, const json_t *keys, struct jwt_
                           uint32_t *tried)
 {
     const struct signature_algorithm *algorithm =
-        find_algorithm(jwt_string_member(jwt->header, "alg"));
+        find_algorithm(json_member_text(jwt->header, "alg"));
     uint32_t count = 0;
     bool is_signed = false;
     for (size_t i = 0;

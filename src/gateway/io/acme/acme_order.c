@@ -1,7 +1,7 @@
 /* Runs the steps of an ACME order. Section numbers refer to RFC 8555. */
 #include "acme/acme_order.h"
 
-#include "json_in/json_in.h"
+#include "json_in/json_member.h"
 #include "text/text.h"
 #include "text/url.h"
 #include "url_fetch/url_fetch.h"
@@ -78,29 +78,21 @@ static void fail_bad_response(struct acme_order *order, const char *fault)
                STEP_NAMES[order->step], fault);
 }
 
-/* Returns a string member of a JSON object, or "". jansson rejects strings with zero bytes. */
-static const char *json_string_member(const json_t *object, const char *name)
-{
-    const char *text = json_string_value(json_object_get(object, name));
-    return text != NULL ? text : "";
-}
-
 static bool json_member_equals(const json_t *object, const char *name, const char *value)
 {
-    return strcmp(json_string_member(object, name), value) == 0;
+    return strcmp(json_member_str(object, name), value) == 0;
 }
 
 static void append_problem_detail(struct acme_order *order, const json_t *problem)
 {
     const struct bytes prefix = BYTES_LITERAL(PROBLEM_PREFIX);
-    const struct bytes type = bytes_of_str(json_string_member(problem, "type"));
-    const char *detail = json_string_member(problem, "detail");
+    const struct bytes type = bytes_of_str(json_member_str(problem, "type"));
+    const char *detail = json_member_str(problem, "detail");
     append_error_text(order, " ",
                       bytes_from(type, bytes_has_prefix(type, prefix) ? prefix.len : 0));
-    append_error_text(
-        order, ": ",
-        bytes_of_str(detail[0] != '\0' ? detail : json_string_member(problem, "title")));
-    append_error_text(order, "; see ", bytes_of_str(json_string_member(problem, "instance")));
+    append_error_text(order, ": ",
+                      bytes_of_str(detail[0] != '\0' ? detail : json_member_str(problem, "title")));
+    append_error_text(order, "; see ", bytes_of_str(json_member_str(problem, "instance")));
 }
 
 /* Adds the CA's problem document (section 6.7), which may be NULL, to the message. */
@@ -111,7 +103,7 @@ static void append_problem_document(struct acme_order *order, const json_t *prob
         append_error_text(order, "", BYTES_LITERAL(";"));
         append_error_text(
             order, " ",
-            bytes_of_str(json_string_member(json_object_get(part, "identifier"), "value")));
+            bytes_of_str(json_member_str(json_object_get(part, "identifier"), "value")));
         append_problem_detail(order, part);
     }
 }
@@ -259,11 +251,11 @@ static void begin_or_resume_order(struct acme_order *order)
 
 static void on_directory_response(struct acme_order *order, const json_t *body)
 {
-    if (copy_checked_url(order, bytes_of_str(json_string_member(body, "newNonce")),
+    if (copy_checked_url(order, bytes_of_str(json_member_str(body, "newNonce")),
                          order->session.new_nonce) &&
-        copy_checked_url(order, bytes_of_str(json_string_member(body, "newOrder")),
+        copy_checked_url(order, bytes_of_str(json_member_str(body, "newOrder")),
                          order->session.new_order)) {
-        go_to_step(order, ACME_ACCOUNT, json_string_member(body, "newAccount"));
+        go_to_step(order, ACME_ACCOUNT, json_member_str(body, "newAccount"));
     }
 }
 
@@ -281,11 +273,11 @@ static void on_order_response(struct acme_order *order, uint16_t status, const j
     } else if (is_ready && !order->finalized) {
         order->finalized = true;
         order->polls = 0;
-        go_to_step(order, ACME_FINALIZE, json_string_member(body, "finalize"));
+        go_to_step(order, ACME_FINALIZE, json_member_str(body, "finalize"));
     } else if (is_pending || is_ready || json_member_equals(body, "status", "processing")) {
         schedule_poll(order, ACME_ORDER, order->order_url);
     } else if (json_member_equals(body, "status", "valid")) {
-        go_to_step(order, ACME_CERTIFICATE, json_string_member(body, "certificate"));
+        go_to_step(order, ACME_CERTIFICATE, json_member_str(body, "certificate"));
     } else if (json_member_equals(body, "status", "invalid")) {
         fail_with_problem(order, status, json_object_get(body, "error"));
     } else {
@@ -295,14 +287,14 @@ static void on_order_response(struct acme_order *order, uint16_t status, const j
 
 static void begin_challenge(struct acme_order *order, const json_t *challenge)
 {
-    const struct bytes token = bytes_of_str(json_string_member(challenge, "token"));
+    const struct bytes token = bytes_of_str(json_member_str(challenge, "token"));
     order->challenged = true;
     if (order->cfg.by_dns &&
         (token.len == 0 ||
          acme_key_dns01_txt_value(order->cfg.account_key, token, order->dns_value) != ERR_OK)) {
         fail_bad_response(order, "has no usable token");
     } else {
-        go_to_step(order, ACME_CHALLENGE, json_string_member(challenge, "url"));
+        go_to_step(order, ACME_CHALLENGE, json_member_str(challenge, "url"));
     }
 }
 
@@ -313,7 +305,7 @@ static void fail_validation(struct acme_order *order, const json_t *authorizatio
                    ? "acme-dns-command publishes the TXT record, at the target of a CNAME "
                      "if there is one, within acme-dns-wait"
                    : "the host's DNS records lead to port 80 of the gateway");
-    append_error_text(order, " ", bytes_of_str(json_string_member(authorization, "status")));
+    append_error_text(order, " ", bytes_of_str(json_member_str(authorization, "status")));
     JSON_IN_FOREACH (challenge, json_object_get(authorization, "challenges")) {
         append_problem_document(order, json_object_get(challenge, "error"));
     }

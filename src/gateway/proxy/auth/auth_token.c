@@ -4,7 +4,7 @@
  *
  * Sources: RFC 7519, RFC 7518 section 3.2, RFC 8725, RFC 9068 section 4. */
 #include "auth/auth_priv.h"
-#include "json_in/json_in.h"
+#include "json_in/json_member.h"
 #include "jwt/jwt.h"
 #include "text/text.h"
 
@@ -13,11 +13,6 @@
 
 /* The end of the year 9999. Later expiry dates are treated like this one. */
 #define LATEST_MS 253402300800000.0
-
-static struct bytes json_text_member(const json_t *object, const char *name)
-{
-    return json_in_text(json_object_get(object, name));
-}
 
 /* ---- signatures ------------------------------------------------------------------------------ */
 
@@ -55,7 +50,7 @@ static bool has_valid_hmac(struct gw_auth_thread_state *auth, const struct jwt *
                            struct bytes key)
 {
     CHECK(key.data != NULL); /* without a key, OpenSSL would use that of the previous token */
-    EVP_MAC_CTX *hmac = find_hmac(auth, json_text_member(jwt->header, "alg"));
+    EVP_MAC_CTX *hmac = find_hmac(auth, json_member_text(jwt->header, "alg"));
     uint8_t mac[EVP_MAX_MD_SIZE];
     size_t len = 0;
     return hmac != NULL && EVP_MAC_init(hmac, key.data, key.len, NULL) == 1 &&
@@ -84,7 +79,7 @@ static bool check_signature(const struct gw_auth_request *request, const struct 
         if (has_valid_hmac(auth, jwt, policy->hmac_key)) {
             return true;
         }
-    } else if (!jwt_supports_algorithm(json_text_member(jwt->header, "alg"))) {
+    } else if (!jwt_supports_algorithm(json_member_text(jwt->header, "alg"))) {
         fault = "the token's algorithm (alg) is not a supported public-key signature";
     } else if (jwt_verify_signature(jwt, gw_issuer_keys(request, issuer), &auth->public_keys,
                                     &tried)) {
@@ -118,7 +113,7 @@ static bool claim_contains(const json_t *claim, struct bytes wanted)
 static const struct auth_issuer *find_token_issuer(const struct jwt *jwt,
                                                    const struct auth_jwt *rules)
 {
-    const struct bytes name = json_text_member(jwt->claims, "iss");
+    const struct bytes name = json_member_text(jwt->claims, "iss");
     for (uint32_t i = 0; i < rules->accepted_count; i++) {
         if (rules->accepted[i].name.len == 0 || bytes_eq(rules->accepted[i].name, name)) {
             return &rules->accepted[i];

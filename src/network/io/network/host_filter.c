@@ -10,7 +10,7 @@
  *   router -> filter   is_needed u8
  *   filter -> router   is_reply u8 | text that says how to fix a firewall; empty if all are open */
 #include "file/file.h"
-#include "json_in/json_in.h"
+#include "json_in/json_member.h"
 #include "mem/mem.h"
 #include "network/network_priv.h"
 #include "network/router.h"
@@ -163,15 +163,9 @@ static void update_legacy_table(struct host_filter *filter)
 
 /* ---- nftables -------------------------------------------------------------------------------- */
 
-static const char *text_at(const json_t *object, const char *key)
-{
-    const char *text = json_string_value(json_object_get(object, key));
-    return text != NULL ? text : "";
-}
-
 static bool has_text(const json_t *object, const char *key, const char *text)
 {
-    return strcmp(text_at(object, key), text) == 0;
+    return strcmp(json_member_str(object, key), text) == 0;
 }
 
 /* Runs nft, whose output stays in `filter->listing`. Returns NULL on failure. */
@@ -224,7 +218,7 @@ static enum err write_chain_update(const struct host_filter *filter, const json_
     bool has_rules = false;
     JSON_IN_FOREACH (item, items) {
         const json_t *rule = json_object_get(item, "rule");
-        if (!has_text(rule, "chain", text_at(chain, "name"))) {
+        if (!has_text(rule, "chain", json_member_str(chain, "name"))) {
             continue;
         }
         const bool is_own = has_text(rule, "comment", filter->comment);
@@ -256,13 +250,18 @@ static void report_nft_chain(struct host_filter *filter, const json_t *chain, co
 
 static void update_native_chain(struct host_filter *filter, const json_t *chain)
 {
-    const char *const list[] = {
-        "nft", "-j", "-t", "list", "table", text_at(chain, "family"), text_at(chain, "table"),
-        NULL};
+    const char *const list[] = {"nft",
+                                "-j",
+                                "-t",
+                                "list",
+                                "table",
+                                json_member_str(chain, "family"),
+                                json_member_str(chain, "table"),
+                                NULL};
     char place[NFT_TABLE_MAXNAMELEN + NFT_CHAIN_MAXNAMELEN + NAME_BYTES];
     struct buf script;
-    (void)snprintf(place, sizeof(place), "%s %s %s", text_at(chain, "family"),
-                   text_at(chain, "table"), text_at(chain, "name"));
+    (void)snprintf(place, sizeof(place), "%s %s %s", json_member_str(chain, "family"),
+                   json_member_str(chain, "table"), json_member_str(chain, "name"));
     json_t *table = list_as_json(filter, list);
     const bool is_operators = contains(buf_bytes(&filter->listing), "\"flv*\"");
     buf_init(&script, LISTING_BYTES_MAX);
@@ -293,7 +292,8 @@ static bool is_foreign_filter_chain(const json_t *chain)
     return has_text(chain, "type", "filter") &&
            (has_text(chain, "family", "ip") || has_text(chain, "family", "inet")) &&
            (has_text(chain, "hook", "input") || has_text(chain, "hook", "forward")) &&
-           !bytes_has_prefix(bytes_of_str(text_at(chain, "table")), BYTES_LITERAL("flotilla-"));
+           !bytes_has_prefix(bytes_of_str(json_member_str(chain, "table")),
+                             BYTES_LITERAL("flotilla-"));
 }
 
 static void update_nft_chains(struct host_filter *filter)

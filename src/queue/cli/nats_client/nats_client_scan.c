@@ -7,7 +7,7 @@
  * too much data for this client or for the server, it is abandoned and reading continues with a
  * single request. */
 #include "client/client.h"
-#include "json_in/json_in.h"
+#include "json_in/json_member.h"
 #include "loop/loop.h"
 #include "nats_client/nats_client_priv.h"
 #include "text/text.h"
@@ -71,14 +71,12 @@ static enum err decode_and_visit_message(struct scan_state *self, const json_t *
                                          struct err_note *note)
 {
     struct nats_client_stream_msg message = {.sequence = client_number(json, "seq"),
-                                             .subject =
-                                                 json_in_text(json_object_get(json, "subject"))};
+                                             .subject = json_member_text(json, "subject")};
     buf_clear(&self->headers);
     buf_clear(&self->data);
-    if (text_parse_utc_ns(json_in_text(json_object_get(json, "time")), &message.time_ns) !=
-            ERR_OK ||
-        text_base64_decode(json_in_text(json_object_get(json, "hdrs")), &self->headers) != ERR_OK ||
-        text_base64_decode(json_in_text(json_object_get(json, "data")), &self->data) != ERR_OK) {
+    if (text_parse_utc_ns(json_member_text(json, "time"), &message.time_ns) != ERR_OK ||
+        text_base64_decode(json_member_text(json, "hdrs"), &self->headers) != ERR_OK ||
+        text_base64_decode(json_member_text(json, "data"), &self->data) != ERR_OK) {
         return nats_client_format_error(self->nats_client, note, ERR_BAD_INPUT,
                                         "message %llu cannot be read",
                                         (unsigned long long)message.sequence);

@@ -1,7 +1,7 @@
 /* Copies one stream's configuration and messages for `flotilla import nats`. */
 #include "cli_common/cli_dump.h"
 #include "crc/crc32c.h"
-#include "json_in/json_in.h"
+#include "json_in/json_member.h"
 #include "loop/loop.h"
 #include "queue_cli/cli_import_nats.h"
 #include "subject/subject.h"
@@ -63,7 +63,7 @@ static uint64_t count_sequence_gaps(struct sequence_range range)
 
 static bool source_config_flag(const struct stream_copy *self, const char *key)
 {
-    return json_is_true(json_object_get(self->config, key));
+    return json_member_is_true(self->config, key);
 }
 
 static enum err call_destination_api(const struct stream_copy *self, const char *verb, json_t *body,
@@ -206,7 +206,7 @@ static enum err fetch_message_checksum(struct stream_copy *self, struct nats_cli
 static uint64_t json_time_ms(const json_t *object, const char *key)
 {
     uint64_t ms = 0;
-    return text_parse_utc(json_in_text(json_object_get(object, key)), &ms) == ERR_OK ? ms : 0;
+    return text_parse_utc(json_member_text(object, key), &ms) == ERR_OK ? ms : 0;
 }
 
 /* Raises the last sequence of the destination stream to `last`. The node rejects this if a client
@@ -665,7 +665,7 @@ static enum err copy_stream(struct stream_copy *self, const json_t *source, cons
     bool is_level = self->destination.last == self->source.last &&
                     self->destination.messages <= self->source.messages;
     bool seal = source_config_flag(self, "sealed");
-    if (json_is_true(json_object_get(json_object_get(dest, "config"), "sealed"))) {
+    if (json_member_is_true(json_object_get(dest, "config"), "sealed")) {
         return is_level ? ERR_OK
                         : err_note_set(note, ERR_EXISTS,
                                        "the copy in this cluster is sealed and differs from the "

@@ -1,7 +1,7 @@
 /* Implements `flotilla queue ls` and `flotilla queue info`, which print streams and consumers as
  * tables. */
 #include "grid/grid.h"
-#include "json_in/json_in.h"
+#include "json_in/json_member.h"
 #include "loop/loop.h"
 #include "queue_cli/queue_cli.h"
 #include "text/text.h"
@@ -30,8 +30,7 @@ static const char *format_byte_size(uint64_t bytes, char dest[AMOUNT_MAX])
 static const char *format_age(const json_t *object, const char *key, char dest[AMOUNT_MAX])
 {
     uint64_t then_ms = 0;
-    if (text_parse_utc(json_in_text(json_object_get(object, key)), &then_ms) != ERR_OK ||
-        then_ms == 0) {
+    if (text_parse_utc(json_member_text(object, key), &then_ms) != ERR_OK || then_ms == 0) {
         return "-";
     }
     clk_ms now_ms = loop_wall_clock();
@@ -157,9 +156,9 @@ static void add_replicas_row(struct grid *grid, const json_t *cluster)
     append_list_item(list_text, client_text(cluster, "leader"), " (leader)");
     JSON_IN_FOREACH (other, others) {
         append_list_item(list_text, client_text(other, "name"),
-                         json_is_true(json_object_get(other, "offline"))   ? " (offline)"
-                         : json_is_true(json_object_get(other, "current")) ? ""
-                                                                           : " (outdated)");
+                         json_member_is_true(other, "offline")   ? " (offline)"
+                         : json_member_is_true(other, "current") ? ""
+                                                                 : " (outdated)");
     }
     grid_cell(grid, "replicas");
     grid_cell(grid, "%s", list_text);
@@ -178,7 +177,7 @@ static int show_stream(const struct cli_work *work, const json_t *stream)
     add_list_cell(&grid, json_object_get(config, "subjects"), "-");
     grid_cell(&grid, "retention");
     grid_cell(&grid, "%s%s", client_text(config, "retention"),
-              json_is_true(json_object_get(config, "sealed")) ? ", sealed" : "");
+              json_member_is_true(config, "sealed") ? ", sealed" : "");
     add_limits_row(&grid, config);
     grid_cell(&grid, "messages");
     if (client_number(state, "messages") == 0) {
@@ -216,7 +215,7 @@ static int show_consumers(const struct cli_work *work, const json_t *consumers)
             cli_field_cell(&grid, consumer, "num_waiting");
         } else {
             grid_cell(&grid, "push%s",
-                      json_is_true(json_object_get(consumer, "push_bound")) ? "" : ", unbound");
+                      json_member_is_true(consumer, "push_bound") ? "" : ", unbound");
         }
         grid_cell(&grid, "%s%s", age, age[0] == '-' ? "" : " ago");
         add_list_cell(&grid, json_object_get(config, "filter_subjects"),

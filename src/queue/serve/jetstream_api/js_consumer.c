@@ -8,6 +8,7 @@
 #include "jetstream_runtime/js_home.h"
 #include "jetstream_runtime/js_state_query.h"
 #include "jetstream_runtime/js_suspend.h"
+#include "json_in/json_member.h"
 #include "level/level.h"
 #include "log/log.h"
 #include "text/text.h"
@@ -272,8 +273,8 @@ static void respond_consumer_page(const struct js_request *request, uint64_t lim
     bool is_number = true;
     js_read_int_field(root, "offset", &requested, &is_number);
     uint64_t offset = requested > 0 ? (uint64_t)requested : 0;
-    bool with_oldest = json_is_true(json_object_get(root, "oldest"));
-    if (json_is_true(json_object_get(root, "long_page"))) {
+    bool with_oldest = json_member_is_true(root, "oldest");
+    if (json_member_is_true(root, "long_page")) {
         limit = JS_LISTED_CONSUMERS_MAX;
     }
     json_decref(root);
@@ -477,8 +478,7 @@ void js_consumer_on_unpin(const struct js_request *request)
         js_reject(request, JS_ERR_CONSUMER_NOT_FOUND, NULL);
     } else if (err != ERR_OK) {
         js_reject_with_err(request, err);
-    } else if (!deliver_has_priority_group(&consumer.config,
-                                           json_in_text(json_object_get(root, "group")))) {
+    } else if (!deliver_has_priority_group(&consumer.config, json_member_text(root, "group"))) {
         js_reject(request, JS_ERR_NO_SUCH_GROUP, NULL);
     } else {
         deliver_unpin(request->home, &consumer);
@@ -660,14 +660,13 @@ static void create_consumer_from_json(const struct js_request *request, bool mus
     if (root == NULL) {
         return;
     }
-    struct bytes action = json_in_text(json_object_get(root, "action"));
+    struct bytes action = json_member_text(root, "action");
     enum consumer_put_mode put = bytes_eq_str(action, "create")   ? CONSUMER_PUT_CREATE
                                  : bytes_eq_str(action, "update") ? CONSUMER_PUT_UPDATE
                                                                   : CONSUMER_PUT_ANY;
     if (text_trim(request->msg.data).len == 0 || (put == CONSUMER_PUT_ANY && action.len > 0)) {
         js_reject(request, JS_ERR_INVALID_JSON, NULL);
-    } else if (!bytes_eq(json_in_text(json_object_get(root, "stream_name")),
-                         request->stream_name)) {
+    } else if (!bytes_eq(json_member_text(root, "stream_name"), request->stream_name)) {
         js_reject(request, JS_ERR_NAME_MISMATCH, NULL);
     } else {
         struct js_consumer_config draft;

@@ -4,7 +4,7 @@
 
 #include "jetstream_delivery/deliver.h"
 #include "jetstream_runtime/js_edge.h"
-#include "json_in/json_in.h"
+#include "json_in/json_member.h"
 #include "subject/subject.h"
 #include "text/text.h"
 
@@ -266,9 +266,9 @@ static const char *read_metadata_extensions(const json_t *metadata,
                                             const struct js_cached_stream *stream,
                                             struct consumer_config *config)
 {
-    struct bytes dead = json_in_text(json_object_get(metadata, "dead_letter"));
-    struct bytes keys = json_in_text(json_object_get(metadata, "key_shared"));
-    config->dead_subject = json_in_text(json_object_get(metadata, "dead_letter_subject"));
+    struct bytes dead = json_member_text(metadata, "dead_letter");
+    struct bytes keys = json_member_text(metadata, "key_shared");
+    config->dead_subject = json_member_text(metadata, "dead_letter_subject");
     config->key_tokens = keys.len > 0 ? parse_key_shared_token_mask(keys) : 0;
     config->dead = config->dead_subject.len > 0 ? CONSUMER_DEAD_SUBJECT
                    : bytes_eq_str(dead, "true") ? CONSUMER_DEAD_STREAM

@@ -16,6 +16,7 @@
 #include "jetstream_api/js_snapshot.h"
 #include "jetstream_api/js_streams.h"
 #include "jetstream_runtime/js_publish.h"
+#include "json_in/json_member.h"
 #include "subject/subject.h"
 
 #include <stdio.h>
@@ -51,7 +52,7 @@ bool js_may_publish_dead_letters(const struct js_request *request)
 {
     json_t *root = js_body_parse(request->msg.data);
     const json_t *metadata = json_object_get(json_object_get(root, "config"), "metadata");
-    struct bytes subject = json_in_text(json_object_get(metadata, "dead_letter_subject"));
+    struct bytes subject = json_member_text(metadata, "dead_letter_subject");
     bool may = subject.len == 0 || broker_publisher_may_publish(request->edge->broker, subject);
     json_decref(root);
     return may;
@@ -61,7 +62,7 @@ bool js_may_publish_dead_letters(const struct js_request *request)
 static bool may_read_source_stream(const struct js_request *request, const json_t *origin)
 {
     char subject[JS_NAME_MAX + 32];
-    struct bytes name = json_in_text(json_object_get(origin, "name"));
+    struct bytes name = json_member_text(origin, "name");
     if (!stream_name_is_valid(name)) {
         return true;
     }
@@ -152,7 +153,7 @@ static bool reject_unclaimed_subject(const struct js_request *request)
                            request->route->handle == js_consumer_on_create_durable;
     const json_t *config = is_nested ? json_object_get(root, "config") : root;
     const json_t *subjects = json_object_get(config, "subjects");
-    struct bytes filter = json_in_text(json_object_get(config, "deliver_subject"));
+    struct bytes filter = json_member_text(config, "deliver_subject");
     bool may = may_claim(request, filter);
     if (may) {
         filter = find_new_republish_filter(request, config, republished);

@@ -13,6 +13,7 @@
 #include "jetstream_api/js_streams.h"
 #include "jetstream_runtime/js_home.h"
 #include "jetstream_runtime/js_publish.h"
+#include "json_in/json_member.h"
 #include "level/level.h"
 #include "mem/mem.h"
 #include "nats_archive/nats_archive.h"
@@ -423,10 +424,10 @@ static void restore_next_consumer(struct js_restore *restore, const struct js_ca
     const struct bytes name = read_blob(&r, CONSUMER_NAME_MAX);
     json_t *root = js_body_parse(read_blob(&r, JS_SNAPSHOT_CONSUMERS_MAX));
     json_t *config = json_object_get(root, "config");
-    const bool is_durable = json_in_text(json_object_get(config, "durable_name")).len > 0;
+    const bool is_durable = json_member_text(config, "durable_name").len > 0;
     /* nats-server reads the origin of a mirror or source through such a consumer */
-    const bool is_internal = json_is_true(json_object_get(config, "direct")) ||
-                             json_is_true(json_object_get(config, "sourcing"));
+    const bool is_internal =
+        json_member_is_true(config, "direct") || json_member_is_true(config, "sourcing");
     if (!json_is_object(config)) {
         fail_restore(restore, "consumer %.*s has no valid configuration", BYTES_PRINT(name));
     } else if (!is_internal && is_durable == (restore->phase == RESTORE_ADDING_DURABLES)) {

@@ -5,6 +5,7 @@
 #include "jetstream_api/js_streams.h"
 #include "jetstream_http/js_web.h"
 #include "jetstream_runtime/js_state_query.h"
+#include "json_in/json_member.h"
 #include "mem/mem.h"
 #include "member/member.h"
 #include "node/node_ext.h"
@@ -314,17 +315,16 @@ void js_monitor_report(struct js_thread_state *edge, const struct json_out *begu
     struct jsz_report *report = mem_alloc(sizeof(*report) + begun->to->len + reply.len);
     uint8_t *at = (uint8_t *)(report + 1);
     json_t *root = js_body_parse(options);
-    const struct bytes account = json_in_text(json_object_get(root, "account"));
+    const struct bytes account = json_member_text(root, "account");
     report->begun = *begun;
     report->is_varz = is_varz;
     report->head = js_append_bytes(&at, buf_bytes(begun->to));
     report->reply = js_append_bytes(&at, reply);
     if ((account.len == 0 || bytes_eq_str(account, edge->account)) &&
         json_integer_value(json_object_get(root, "offset")) == 0) {
-        report->query.with_consumers = json_is_true(json_object_get(root, "consumer"));
-        report->with_account = account.len > 0 || json_is_true(json_object_get(root, "accounts"));
-        report->with_streams =
-            report->query.with_consumers || json_is_true(json_object_get(root, "streams"));
+        report->query.with_consumers = json_member_is_true(root, "consumer");
+        report->with_account = account.len > 0 || json_member_is_true(root, "accounts");
+        report->with_streams = report->query.with_consumers || json_member_is_true(root, "streams");
         report->query.with_origins = report->with_streams;
     }
     json_decref(root);

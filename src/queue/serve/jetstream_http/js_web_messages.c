@@ -2,6 +2,7 @@
  * create streams. */
 #include "audit/audit.h"
 #include "jetstream_http/js_web.h"
+#include "json_in/json_member.h"
 #include "natsmsg/natsmsg_dead_letter.h"
 #include "natsmsg/natsmsg_header.h"
 #include "subject/subject.h"
@@ -57,7 +58,7 @@ static void finish_message_scan(struct peek_or_replay_request *scan, bool has_mo
 static enum err decode_base64_field(const json_t *message, const char *key, struct buf *to)
 {
     buf_clear(to);
-    return text_base64_decode(json_in_text(json_object_get(message, key)), to);
+    return text_base64_decode(json_member_text(message, key), to);
 }
 
 static void on_scanned_message(struct js_web_api_call *call, const json_t *response)
@@ -148,8 +149,8 @@ static void out_peeked_message(struct peek_or_replay_request *scan, const json_t
     struct natsmsg_header_pair field;
     json_out_object(out);
     json_out_field_u64(out, "seq", scan->from - 1);
-    json_out_field_bytes(out, "time", json_in_text(json_object_get(message, "time")));
-    json_out_field_bytes(out, "subject", json_in_text(json_object_get(message, "subject")));
+    json_out_field_bytes(out, "time", json_member_text(message, "time"));
+    json_out_field_bytes(out, "subject", json_member_text(message, "subject"));
     json_out_field_array(out, "headers");
     for (size_t at = 0; natsmsg_header_next_field(buf_bytes(&scan->call.headers), &at, &field);) {
         json_out_array(out);
@@ -344,7 +345,7 @@ static bool has_valid_purge_options(const struct http_request *http)
 {
     json_t *options = js_body_parse(http->body);
     const json_t *below = json_object_get(options, "seq");
-    size_t known = (size_t)(json_in_text(json_object_get(options, "filter")).len > 0) +
+    size_t known = (size_t)(json_member_text(options, "filter").len > 0) +
                    (json_is_integer(json_object_get(options, "keep")) ? 1 : 0) +
                    (json_integer_value(below) > 1 ? 1 : 0);
     bool is_plain =

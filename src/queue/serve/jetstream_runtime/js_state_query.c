@@ -4,7 +4,7 @@
 
 #include "consumer/consumer.h"
 #include "jetstream_runtime/js_home.h"
-#include "json_in/json_in.h"
+#include "json_in/json_member.h"
 #include "mem/mem.h"
 #include "node/node_ext.h"
 
@@ -196,20 +196,15 @@ static void on_stream_info_response(struct js_stream_states_query *query,
     json_decref(root);
 }
 
-static uint64_t consumer_info_u64_field(const json_t *info, const char *key)
-{
-    return (uint64_t)json_integer_value(json_object_get(info, key));
-}
-
 static struct js_backlog sum_consumer_backlog(const json_t *list)
 {
     struct js_backlog sum = {
         .is_known = json_is_array(list), .consumers = json_array_size(list), .oldest_ms = -1};
     JSON_IN_FOREACH (info, list) {
         const json_t *age = json_object_get(info, "oldest_waiting_ms");
-        sum.waiting += consumer_info_u64_field(info, "num_pending");
-        sum.unacknowledged += consumer_info_u64_field(info, "num_ack_pending");
-        sum.redelivered += consumer_info_u64_field(info, "num_redelivered");
+        sum.waiting += json_member_u64(info, "num_pending");
+        sum.unacknowledged += json_member_u64(info, "num_ack_pending");
+        sum.redelivered += json_member_u64(info, "num_redelivered");
         if (age != NULL && json_integer_value(age) > sum.oldest_ms) {
             sum.oldest_ms = json_integer_value(age);
         }

@@ -4,7 +4,7 @@
  *
  * If /connz includes subscriptions, it makes a second scan to collect those of the connections
  * on the page. A NATS client can request both reports too (nats_system.c). */
-#include "json_in/json_in.h"
+#include "json_in/json_member.h"
 #include "nats/nats_priv.h"
 #include "text/text.h"
 #include "web/web_route.h"
@@ -245,16 +245,10 @@ static void start_thread_scan(const struct web_ask *request, struct connz_subsz_
     scan_next_thread(scan);
 }
 
-static uint64_t read_number_option(const json_t *body, const char *name)
-{
-    const json_int_t value = json_integer_value(json_object_get(body, name));
-    return value > 0 ? (uint64_t)value : 0;
-}
-
 /* Returns a copy of a text option, or NULL if the option is missing or empty. */
 static char *copy_text_option(const json_t *body, const char *name)
 {
-    const struct bytes text = json_in_text(json_object_get(body, name));
+    const struct bytes text = json_member_text(body, name);
     return text.len > 0 ? mem_dup_bytes(text) : NULL;
 }
 
@@ -267,13 +261,13 @@ static void start_report_scan(struct nats_frontend *nats, const json_t *body,
         nats_report_error(nats, reply, 503, "too many reports are in progress: try again");
         return;
     }
-    options->offset = read_number_option(body, "offset");
-    options->limit = read_number_option(body, "limit");
-    options->cid = read_number_option(body, "cid");
+    options->offset = json_member_u64(body, "offset");
+    options->limit = json_member_u64(body, "limit");
+    options->cid = json_member_u64(body, "cid");
     struct connz_subsz_collector *scan = new_thread_scan(nats, options);
-    if (json_is_true(json_object_get(body, "subscriptions_detail"))) {
+    if (json_member_is_true(body, "subscriptions_detail")) {
         scan->listed = LISTS_DETAILS;
-    } else if (json_is_true(json_object_get(body, "subscriptions"))) {
+    } else if (json_member_is_true(body, "subscriptions")) {
         scan->listed = LISTS_SUBJECTS;
     }
     scan->match = copy_text_option(body, match);
@@ -396,7 +390,7 @@ void nats_handle_subsz(const struct web_ask *request)
 void nats_report_subsz(struct nats_frontend *nats, const json_t *options, struct bytes reply)
 {
     struct connz_subsz_collector scan = {.visit = collect_subs, .on_complete = write_subsz};
-    restrict_to_account(&scan, nats, json_in_text(json_object_get(options, "account")));
+    restrict_to_account(&scan, nats, json_member_text(options, "account"));
     start_report_scan(nats, options, &scan, "test", reply);
 }
 
@@ -598,16 +592,15 @@ static size_t find_sort_order(struct bytes name)
 void nats_report_connz(struct nats_frontend *nats, const json_t *options, struct bytes account,
                        struct bytes reply)
 {
-    const uint64_t state = read_number_option(options, "state"); /* 0 open, 1 closed, 2 all */
-    struct connz_subsz_collector scan = {
-        .visit = collect_conns,
-        .on_complete = sort_and_select_page,
-        .sort = find_sort_order(json_in_text(json_object_get(options, "sort"))),
-        .open = state != 1,
-        .closed = state != 0,
-        .with_user = json_is_true(json_object_get(options, "auth"))};
+    const uint64_t state = json_member_u64(options, "state"); /* 0 open, 1 closed, 2 all */
+    struct connz_subsz_collector scan = {.visit = collect_conns,
+                                         .on_complete = sort_and_select_page,
+                                         .sort = find_sort_order(json_member_text(options, "sort")),
+                                         .open = state != 1,
+                                         .closed = state != 0,
+                                         .with_user = json_member_is_true(options, "auth")};
     restrict_to_account(&scan, nats, account);
-    restrict_to_account(&scan, nats, json_in_text(json_object_get(options, "acc")));
+    restrict_to_account(&scan, nats, json_member_text(options, "acc"));
     if (scan.sort == SORT_COUNT) {
         nats_report_error(nats, reply, 400, "invalid sorting option");
     } else {

@@ -1,4 +1,5 @@
 /* Prints the waterfall of `flotilla trace`. All texts of a trace are untrusted, and are escaped. */
+#include "json_in/json_member.h"
 #include "telemetry_cli/telemetry_cli.h"
 #include "text/text.h"
 #include "traces_cli/traces_cli.h"
@@ -39,7 +40,7 @@ const char *traces_cli_format_duration(uint64_t us, char dest[TRACES_CLI_DURATIO
 static void write_prefixed_member_text(struct waterfall_printer *w, const char *before,
                                        const json_t *object, const char *key)
 {
-    struct bytes text = text_trim(json_in_text(json_object_get(object, key)));
+    struct bytes text = text_trim(json_member_text(object, key));
     if (text.len > 0) {
         write_raw(&w->to, bytes_of_str(before));
         cli_logs_write_escaped(&w->to, text);
@@ -101,7 +102,7 @@ static void write_span_rows(struct waterfall_printer *w, const json_t *span)
 {
     const uint64_t duration_us = client_number(span, "duration_us");
     const uint64_t depth = client_number(span, "depth");
-    const bool is_error = json_is_true(json_object_get(span, "error"));
+    const bool is_error = json_member_is_true(span, "error");
     write_time_columns_and_bar(w, is_error ? RED : "", client_number(span, "start_us"),
                                &duration_us, depth);
     write_prefixed_member_text(w, "", span, "service");
@@ -111,7 +112,7 @@ static void write_span_rows(struct waterfall_printer *w, const json_t *span)
         write_raw(&w->to, BYTES_LITERAL("  ERROR"));
         write_prefixed_member_text(w, " ", span, "message");
     }
-    if (json_is_true(json_object_get(span, "parent_missing"))) {
+    if (json_member_is_true(span, "parent_missing")) {
         write_prefixed_member_text(w, "  (missing parent ", span, "parent_id");
         write_u8(&w->to, ')');
     }
@@ -140,8 +141,7 @@ static void write_log_row(struct waterfall_printer *w, const json_t *log)
                                client_number(log, "depth"));
     write_prefixed_member_text(w, "log ", log, "service");
     write_raw(&w->to, BYTES_LITERAL(": "));
-    cli_logs_write_indented(&w->to, text_trim(json_in_text(json_object_get(log, "text"))),
-                            LOG_INDENT);
+    cli_logs_write_indented(&w->to, text_trim(json_member_text(log, "text")), LOG_INDENT);
     end_row(w);
 }
 
