@@ -2,7 +2,7 @@
 // Arguments: the plain port, that of TLS, its key and certificate.
 const http2 = require('http2'), fs = require('fs');
 const [plain, secure, key, cert] = process.argv.slice(2);
-const MESSAGES = {'': [8, 1], up: [8, 1], down: [8, 2], unknown: [], later: [0x12, 1, 65, 8, 1, 0x1d, 1, 2, 3, 4], torn: [8]};
+const MESSAGES = {'': [8, 1], up: [8, 1], down: [8, 2], unknown: [], later: [0x12, 1, 65, 8, 1, 0x1d, 1, 2, 3, 4], torn: [8], slow: [8, 1]};
 
 function serve(stream, headers) {
   const chunks = [];
@@ -23,7 +23,8 @@ function serve(stream, headers) {
     const frame = Buffer.concat([Buffer.alloc(5), Buffer.from(message)]);
     frame.writeUInt32BE(message.length, 1);
     stream.respond(head, {waitForTrailers: true});
-    stream.on('wantTrailers', () => stream.sendTrailers({'grpc-status': 0}));
+    // An HTTP check stops waiting for a body after one second. A gRPC check needs the trailers.
+    stream.on('wantTrailers', () => setTimeout(() => stream.destroyed || stream.sendTrailers({'grpc-status': 0}), name === 'slow' ? 1200 : 0));
     return stream.end(frame);
   });
 }

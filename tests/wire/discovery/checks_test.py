@@ -190,6 +190,7 @@ def grpc_and_h2ping_plain_and_over_tls():
                     ("other", "code = NotFound desc = unknown service"), ("page", "HTTP 404"), ("torn", "not a gRPC health"),
                     ("huge", "not a gRPC health"))),
                 ({"HTTP": f"https://{secure}/page", "Method": "POST", "Body": "over h2"}, "passing", "200 OK Output: POST over h2"),
+                ({"GRPC": f"{plain}/slow", "Timeout": "10s"}, "passing", "success"),
                 ({"GRPC": f"{plain}/later"}, "passing", "success"),
                 ({"GRPC": f"{plain}/silent", "Timeout": "300ms"}, "critical", "timed out waiting for a response"),
                 ({"GRPC": f"{secure}/up", "GRPCUseTLS": True}, "passing", "success"),

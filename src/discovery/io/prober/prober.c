@@ -8,7 +8,6 @@
 #include "net/net_error.h"
 #include "prober/prober_priv.h"
 #include "text/text.h"
-#include "tls/tls_legacy.h"
 
 #include <stdio.h>
 
@@ -240,26 +239,6 @@ clk_ns probe_connect_timeout(const struct probe *probe)
         return timeout;
     }
     return http_connect_share(timeout - spent, probe->untried);
-}
-
-bool probe_connect(struct probe *probe, struct conn *conn, struct bytes protocols,
-                   conn_connect_fn on_connect)
-{
-    struct prober *prober = probe->prober;
-    struct tls *tls = NULL;
-    if (probe->def.tcp_tls &&
-        tls_dial(prober->trust, probe_tls_name(probe), probe->def.tls_any, &tls) != ERR_OK) {
-        probe_fail(probe, "the TLS server name is invalid");
-        return false;
-    }
-    if (tls != NULL) {
-        tls_allow_legacy_server(tls);
-    }
-    if (tls != NULL && protocols.len > 0) {
-        tls_offer(tls, protocols);
-    }
-    conn_connect(conn, prober->loop, &probe->addr, tls, probe_connect_timeout(probe), on_connect);
-    return true;
 }
 
 /* ---- evaluating the result ------------------------------------------------------------------- */

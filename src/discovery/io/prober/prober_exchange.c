@@ -1,4 +1,4 @@
-/* Implements one request of an HTTP check, over HTTP/1.1 (RFC 9112) or HTTP/2 (RFC 9113). */
+/* Implements one request of a check, over HTTP/1.1 (RFC 9112) or HTTP/2 (RFC 9113). */
 #include "prober/prober_exchange.h"
 
 #include "http1/http1_write.h"
@@ -21,7 +21,6 @@ static void on_exchange_closed(struct conn *conn)
     struct probe_exchange *exchange = CONTAINER_OF(conn, struct probe_exchange, conn);
     nghttp2_session_del(exchange->session);
     buf_done(&exchange->out);
-    buf_done(&exchange->body);
     exchange->on_done(exchange);
 }
 
@@ -74,7 +73,8 @@ static enum err write_http1_request(const struct probe_http_request *request, st
 static int on_response_header(nghttp2_session *session, const nghttp2_frame *frame,
                               nghttp2_rcbuf *name, nghttp2_rcbuf *value, uint8_t flags, void *self)
 {
-    struct probe_response *response = &((struct probe_exchange *)self)->response;
+    struct probe_exchange *exchange = self;
+    struct probe_response *response = &exchange->response;
     const nghttp2_vec raw[] = {nghttp2_rcbuf_get_buf(name), nghttp2_rcbuf_get_buf(value)};
     const struct bytes key = bytes_of(raw[0].base, raw[0].len);
     const struct bytes text = bytes_of(raw[1].base, raw[1].len);
@@ -82,22 +82,25 @@ static int on_response_header(nghttp2_session *session, const nghttp2_frame *fra
     (void)session;
     (void)frame;
     (void)flags;
-    if (response->has_head) {
-        return 0; /* a trailer */
-    }
     if (bytes_eq_str(key, ":status") && text_parse_u64(text, &status) == ERR_OK && status < 1000) {
         response->status = (uint16_t)status;
+    } else if (exchange->request->on_field != NULL) {
+        exchange->request->on_field(exchange, key, text);
+    } else if (!response->has_head) { /* not a trailer */
+        probe_response_add_header(response, key, text);
     }
-    probe_response_add_header(response, key, text);
     return 0;
 }
 
 static int on_response_frame(nghttp2_session *session, const nghttp2_frame *frame, void *self)
 {
-    struct probe_response *response = &((struct probe_exchange *)self)->response;
+    struct probe_exchange *exchange = self;
     (void)session;
-    if (frame->hd.type == NGHTTP2_HEADERS && !response->has_head) {
-        probe_response_end_head(response);
+    if (frame->hd.type == NGHTTP2_HEADERS && !exchange->response.has_head) {
+        probe_response_end_head(&exchange->response);
+    } else if (frame->hd.type == NGHTTP2_PING && (frame->hd.flags & NGHTTP2_FLAG_ACK) != 0 &&
+               exchange->request->kind == PROBE_REQUEST_PING) {
+        exchange->response.is_done = true;
     }
     return 0;
 }
@@ -114,11 +117,27 @@ static int on_response_data(nghttp2_session *session, uint8_t flags, int32_t str
 
 static int on_response_end(nghttp2_session *session, int32_t stream, uint32_t code, void *self)
 {
+    struct probe_exchange *exchange = self;
     (void)session;
     (void)stream;
-    (void)code;
-    ((struct probe_exchange *)self)->response.is_done = true;
+    exchange->reset_code = code;
+    exchange->response.is_done = true;
     return 0;
+}
+
+static ssize_t provide_request_body(nghttp2_session *session, int32_t stream, uint8_t *to,
+                                    size_t capacity, uint32_t *flags, nghttp2_data_source *source,
+                                    void *self)
+{
+    struct bytes *unsent = &((struct probe_exchange *)self)->unsent;
+    const size_t len = min_u64(unsent->len, capacity);
+    (void)session;
+    (void)stream;
+    (void)source;
+    memcpy(to, unsent->data, len);
+    *unsent = bytes_from(*unsent, len);
+    *flags |= unsent->len == 0 ? (uint32_t)NGHTTP2_DATA_FLAG_EOF : 0;
+    return (ssize_t)len;
 }
 
 /* nghttp2 copies the name and the value, and writes the name in lower case. */
@@ -131,20 +150,21 @@ static nghttp2_nv h2_field(struct bytes name, struct bytes value)
 static enum err submit_h2_request(struct probe_exchange *exchange)
 {
     const struct probe_http_request *request = exchange->request;
-    const nghttp2_data_provider body = probe_h2_body_provider(&exchange->body);
-    TRY(buf_append(&exchange->body, request->body));
+    const nghttp2_data_provider body = {.read_callback = provide_request_body};
+    exchange->unsent = request->body;
     char length[TEXT_U64_MAX];
     nghttp2_nv *fields =
         mem_alloc_array(PSEUDO_HEADERS + request->field_count + 1, sizeof(*fields));
     size_t count = 0;
     fields[count++] = h2_field(BYTES_LITERAL(":method"), request->method);
-    fields[count++] = h2_field(BYTES_LITERAL(":scheme"), BYTES_LITERAL("https"));
+    fields[count++] =
+        h2_field(BYTES_LITERAL(":scheme"), bytes_of_str(request->tls ? "https" : "http"));
     fields[count++] = h2_field(BYTES_LITERAL(":path"), request->target);
     fields[count++] = h2_field(BYTES_LITERAL(":authority"), request->host);
     for (size_t i = 0; i < request->field_count; i++) {
         fields[count++] = h2_field(request->fields[i].name, request->fields[i].value);
     }
-    if (declares_length(request)) {
+    if (request->kind == PROBE_REQUEST_HTTP && declares_length(request)) {
         fields[count++] =
             h2_field(BYTES_LITERAL("content-length"), text_u64(request->body.len, length));
     }
@@ -171,6 +191,10 @@ static enum err begin_h2_session(struct probe_exchange *exchange)
         nghttp2_submit_settings(exchange->session, NGHTTP2_FLAG_NONE, &no_push, 1) != 0) {
         return ERR_FULL;
     }
+    if (exchange->request->kind == PROBE_REQUEST_PING) {
+        return nghttp2_submit_ping(exchange->session, NGHTTP2_FLAG_NONE, NULL) == 0 ? ERR_OK
+                                                                                    : ERR_FULL;
+    }
     return submit_h2_request(exchange);
 }
 
@@ -181,7 +205,8 @@ static enum err write_h2_frames(struct probe_exchange *exchange)
     while ((len = nghttp2_session_mem_send(exchange->session, &data)) > 0) {
         TRY(buf_append(&exchange->out, bytes_of(data, (size_t)len)));
     }
-    return len == 0 && nghttp2_session_want_read(exchange->session) != 0 ? ERR_OK : ERR_CLOSED;
+    exchange->is_session_over = len != 0 || nghttp2_session_want_read(exchange->session) == 0;
+    return exchange->is_session_over ? ERR_CLOSED : ERR_OK;
 }
 
 /* ---- the connection -------------------------------------------------------------------------- */
@@ -214,6 +239,11 @@ static void send_pending_bytes(struct probe_exchange *exchange)
     }
 }
 
+/* Feeds received bytes to the protocol's reader, and ends the exchange when the response is complete.
+ *
+ * nghttp2's callbacks only record what they see. Ending the exchange here, after nghttp2 has
+ * returned, gives HTTP/1.1 and HTTP/2 the same path. The HTTP status decides an HTTP check, so its
+ * body gets only BODY_TIMEOUT. gRPC puts its result last, and keeps the whole deadline. */
 static void on_response_bytes(struct conn *conn, enum err err, struct bytes data)
 {
     struct probe_exchange *exchange = CONTAINER_OF(conn, struct probe_exchange, conn);
@@ -232,7 +262,7 @@ static void on_response_bytes(struct conn *conn, enum err err, struct bytes data
         probe_exchange_end(exchange, err != ERR_OK ? err : ERR_CLOSED);
         return;
     }
-    if (!had_head && exchange->response.has_head &&
+    if (!had_head && exchange->response.has_head && exchange->request->kind == PROBE_REQUEST_HTTP &&
         loop_now(loop) + BODY_TIMEOUT < exchange->request->deadline) {
         loop_timer_after(loop, &exchange->timer, BODY_TIMEOUT, on_exchange_timeout);
     }
@@ -247,8 +277,9 @@ static void on_exchange_connect(struct conn *conn, enum err err)
         return;
     }
     exchange->connected = err == ERR_OK;
-    if (err == ERR_OK && conn_tls(conn) != NULL &&
-        bytes_eq_str(tls_alpn_protocol(conn_tls(conn)), "h2")) {
+    if (err == ERR_OK &&
+        (exchange->request->kind != PROBE_REQUEST_HTTP ||
+         (conn_tls(conn) != NULL && bytes_eq_str(tls_alpn_protocol(conn_tls(conn)), "h2")))) {
         err = begin_h2_session(exchange);
     } else if (err == ERR_OK && write_http1_request(exchange->request, &exchange->out) != ERR_OK) {
         err = ERR_UNSUPPORTED;
@@ -272,13 +303,13 @@ bool probe_exchange_start(struct probe_exchange *exchange, struct probe *probe,
             return false;
         }
         tls_allow_legacy_server(tls);
-        tls_offer(tls, BYTES_LITERAL("\x08http/1.1\x02h2"));
+        tls_offer(tls, request->kind == PROBE_REQUEST_HTTP ? BYTES_LITERAL("\x08http/1.1\x02h2")
+                                                           : BYTES_LITERAL("\x02h2"));
     }
     *exchange = (struct probe_exchange){.probe = probe, .request = request, .on_done = on_done};
-    probe_response_init(&exchange->response, probe_output_max(probe),
+    probe_response_init(&exchange->response, request->response_max,
                         bytes_eq_str(request->method, "HEAD"));
     buf_init(&exchange->out, REQUEST_BYTES_MAX);
-    buf_init(&exchange->body, REQUEST_BYTES_MAX);
     loop_timer_set(prober->loop, &exchange->timer, request->deadline, on_exchange_timeout);
     conn_connect(&exchange->conn, prober->loop, &request->addr, tls, request->connect_timeout,
                  on_exchange_connect);

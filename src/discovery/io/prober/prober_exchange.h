@@ -1,16 +1,26 @@
-/* Sends one request of an HTTP check on a new connection, and reads the response.
+/* Sends one request of a check on a new connection, and reads the response.
  *
  * As in Consul, the connection is never reused: an idle connection would block a server that has
- * one thread, and would keep passing after the server has closed its listener. With TLS, the server
- * chooses between HTTP/1.1 and HTTP/2. */
+ * one thread, and would keep passing after the server has closed its listener. */
 #ifndef PROBER_PROBER_EXCHANGE_H
 #define PROBER_PROBER_EXCHANGE_H
 
 #include "prober/prober_priv.h"
 #include "prober/prober_response.h"
 
+#include <nghttp2/nghttp2.h>
+
+struct probe_exchange;
+
+enum probe_request_kind {
+    PROBE_REQUEST_HTTP, /* HTTP/1.1; with TLS, the server may choose HTTP/2 */
+    PROBE_REQUEST_GRPC, /* always HTTP/2 */
+    PROBE_REQUEST_PING  /* an HTTP/2 PING frame; its acknowledgement sets `response.is_done` */
+};
+
 /* A request. Its slices must stay valid until the exchange has ended. */
 struct probe_http_request {
+    enum probe_request_kind kind;
     struct net_addr addr;
     bool tls;
     struct bytes tls_name;
@@ -20,6 +30,9 @@ struct probe_http_request {
     struct http_field *fields;
     size_t field_count;
     struct bytes body;
+    size_t response_max; /* bytes kept of the response's body */
+    /* If not NULL, gets the headers and trailers of an HTTP/2 response, in place of `response`. */
+    void (*on_field)(struct probe_exchange *exchange, struct bytes name, struct bytes value);
     clk_ns connect_timeout;
     clk_ns deadline;
 };
@@ -29,9 +42,11 @@ struct probe_exchange {
     enum err err;                   /* why there is no response */
     bool connected;
     char refusal[TLS_REASON_MAX]; /* why TLS failed; otherwise "" */
+    uint32_t reset_code;          /* HTTP/2: the error code with which the stream was closed */
+    bool is_session_over;         /* HTTP/2: the session has ended, for example with GOAWAY */
+    struct probe *probe;
 
     /* Private. */
-    struct probe *probe;
     const struct probe_http_request *request;
     void (*on_done)(struct probe_exchange *exchange);
     struct conn conn;
@@ -40,7 +55,7 @@ struct probe_exchange {
     struct iovec iov;
     struct buf out;
     nghttp2_session *session; /* NULL with HTTP/1.1 */
-    struct buf body;          /* HTTP/2: the part of the request body not yet sent */
+    struct bytes unsent;      /* HTTP/2: the part of the request body not yet sent */
     bool is_sending;
     bool is_ending;
 };

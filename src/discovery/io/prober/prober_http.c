@@ -143,6 +143,7 @@ static void send_http_request(struct http_attempt *attempt)
     const clk_ns now = loop_now(probe->prober->loop);
     const clk_ns left = request->deadline > now ? request->deadline - now : 0;
     request->target = buf_bytes(&attempt->target);
+    request->response_max = probe_output_max(probe);
     request->connect_timeout =
         attempt->redirects == 0
             ? probe_connect_timeout(probe)

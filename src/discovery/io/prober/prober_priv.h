@@ -3,7 +3,7 @@
  *   prober.c         schedules attempts, chooses the address, and evaluates the result
  *   prober_http.c    HTTP, with prober_exchange.c and prober_response.c
  *   prober_socket.c  TCP and UDP
- *   prober_h2.c      gRPC and H2PING
+ *   prober_h2.c      gRPC and H2PING, also with prober_exchange.c
  *   prober_script.c  scripts */
 #ifndef PROBER_PROBER_PRIV_H
 #define PROBER_PROBER_PRIV_H
@@ -13,8 +13,6 @@
 #include "prober/prober.h"
 #include "resolver/resolver.h"
 #include "text/url.h"
-
-#include <nghttp2/nghttp2.h>
 
 enum {
     PROBE_HOST_MAX = 256,
@@ -125,13 +123,6 @@ struct bytes probe_redacted_target(const struct probe *probe, struct buf *to);
 /* Splits the "host[:port]" of a URL. Returns false if it has no host that can be resolved. */
 bool probe_split_authority(const struct text_url *url, char host[PROBE_HOST_MAX],
                            uint16_t *ret_port);
-/* Starts connecting, with TLS if the definition requires it. `protocols` is as in tls_offer.
- * Returns false if connecting could not start, in which case the attempt has been ended. */
-bool probe_connect(struct probe *probe, struct conn *conn, struct bytes protocols,
-                   conn_connect_fn on_connect);
-
-/* Returns a source for the body of an HTTP/2 request. It consumes `body`, which is not empty. */
-nghttp2_data_provider probe_h2_body_provider(struct buf *body);
 
 static inline struct bytes probe_tls_name(const struct probe *probe)
 {

@@ -5,6 +5,7 @@
  * response, and also if nothing arrives before the timeout. */
 #include "mem/mem.h"
 #include "prober/prober_priv.h"
+#include "tls/tls_legacy.h"
 
 #include <errno.h>
 #include <stdio.h>
@@ -57,10 +58,20 @@ static void on_tcp_connect(struct conn *conn, enum err err)
 
 static void start_tcp_attempt(struct probe *probe)
 {
+    struct prober *prober = probe->prober;
+    struct tls *tls = NULL;
+    if (probe->def.tcp_tls) {
+        if (tls_dial(prober->trust, probe_tls_name(probe), probe->def.tls_any, &tls) != ERR_OK) {
+            probe_fail(probe, "the TLS server name is invalid");
+            return;
+        }
+        tls_allow_legacy_server(tls);
+    }
     struct tcp_attempt *tcp = mem_alloc(sizeof(*tcp));
     probe->attempt = tcp;
     tcp->probe = probe;
-    (void)probe_connect(probe, &tcp->conn, bytes_of(NULL, 0), on_tcp_connect);
+    conn_connect(&tcp->conn, prober->loop, &probe->addr, tls, probe_connect_timeout(probe),
+                 on_tcp_connect);
 }
 
 const struct probe_type_ops PROBE_TCP = {"TCP connect", start_tcp_attempt, cancel_tcp_attempt};
