@@ -13,7 +13,7 @@ modules = [
   'core/secret_store',
   'core/stack_trace',
   'lib/image_config',
-  'lib/name_words',
+  'lib/name_hints',
   'lib/page_check',
   'lib/project_scope',
   'lib/service_file',

@@ -9,7 +9,7 @@
 #include "level/level.h"
 #include "manifest/manifest_project.h"
 #include "manifest/manifest_volume.h"
-#include "name_words/name_words.h"
+#include "name_hints/name_hints.h"
 #include "volume_seed/volume_seed.h"
 
 /* Fails if the cluster has volumes of the group on different nodes. */
@@ -250,7 +250,7 @@ static bool may_write_to_database(const struct manifest *m)
         const struct bytes entry = m->volumes.at[i].name;
         const struct bytes name =
             manifest_strip_project(m->project, bytes_of(entry.data, bytes_find(entry, ':')));
-        found = !volume.is_read_only && !name_words_suggest_plain_files(name, volume.path);
+        found = !volume.is_read_only && !name_hints_suggest_plain_files(name, volume.path);
     }
     return found;
 }

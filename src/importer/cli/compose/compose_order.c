@@ -7,7 +7,7 @@
 #include "compose/compose_priv.h"
 
 #include "manifest/manifest_project.h"
-#include "name_words/name_words.h"
+#include "name_hints/name_hints.h"
 #include "text/text.h"
 
 #include <fnmatch.h>
@@ -16,7 +16,7 @@
 #define AUTO        "auto"
 #define STOP_FIRST  "stop-first"
 
-/* The lists have the format of name_words.h. */
+/* The lists have the format of name_hints.h. */
 static const char DATABASES[] =
     " activemq arangodb cassandra clickhouse cockroach consul couchbase couchdb database db "
     "dragonfly elasticsearch etcd forgejo gitea gitlab gogs influxdb kafka keydb mariadb "
@@ -48,17 +48,17 @@ static bool command_has_word(const char *list, const json_t *service)
 {
     bool found = false;
     JSON_IN_FOREACH (item, json_object_get(service, "command")) {
-        found = found || name_words_has_any(list, json_in_text(item));
+        found = found || name_hints_has_word(list, json_in_text(item));
     }
     JSON_IN_FOREACH (item, json_object_get(service, "entrypoint")) {
-        found = found || name_words_has_any(list, json_in_text(item));
+        found = found || name_hints_has_word(list, json_in_text(item));
     }
     return found;
 }
 
 static struct bytes image_name(const json_t *service)
 {
-    return name_words_basename(json_in_text(json_object_get(service, "image")));
+    return name_hints_basename(json_in_text(json_object_get(service, "image")));
 }
 
 static json_t *all_services(const struct compose_service *service)
@@ -72,26 +72,27 @@ bool compose_has_database_name(const struct compose_service *service)
 {
     struct bytes name = bytes_of_str(service->original);
     struct bytes image = image_name(compose_definition(service));
-    if (name_words_has_any(DATABASE_CLIENTS, name) && !name_words_has_any(DATABASES, image)) {
+    if (name_hints_has_word(DATABASE_CLIENTS, name) && !name_hints_has_word(DATABASES, image)) {
         return false;
     }
-    const bool is_client = name_words_has_any(DATABASE_CLIENTS, image);
+    const bool is_client = name_hints_has_word(DATABASE_CLIENTS, image);
     /* Confluent's images are named like cp-kafka. */
     image = bytes_from(image, bytes_has_prefix(image, BYTES_LITERAL("cp-")) ? strlen("cp-") : 0);
     struct bytes last = {NULL, 0};
-    for (struct bytes word = name_words_take(&name); word.len > 0; word = name_words_take(&name)) {
+    for (struct bytes word = name_hints_take_word(&name); word.len > 0;
+         word = name_hints_take_word(&name)) {
         last = word;
     }
-    return name_words_is_listed(DATABASES, last) ||
-           (name_words_is_listed(DATABASES, name_words_take(&image)) && !is_client);
+    return name_hints_is_listed(DATABASES, last) ||
+           (name_hints_is_listed(DATABASES, name_hints_take_word(&image)) && !is_client);
 }
 
 static bool has_database_port(const struct compose_service *service)
 {
     bool found =
-        name_words_is_listed(DATABASE_PORTS, json_in_text(json_object_get(service->out, "port")));
+        name_hints_is_listed(DATABASE_PORTS, json_in_text(json_object_get(service->out, "port")));
     JSON_IN_FOREACH (port, json_object_get(service->out, "expose")) {
-        found = found || name_words_is_listed(DATABASE_PORTS, json_in_text(port));
+        found = found || name_hints_is_listed(DATABASE_PORTS, json_in_text(port));
     }
     return found;
 }
@@ -126,8 +127,8 @@ enum written_data {
 
 static bool is_web_server(const char *name, const json_t *service)
 {
-    return name_words_has_any(WEB_SERVERS, bytes_of_str(name)) ||
-           name_words_has_any(WEB_SERVERS, image_name(service));
+    return name_hints_has_word(WEB_SERVERS, bytes_of_str(name)) ||
+           name_hints_has_word(WEB_SERVERS, image_name(service));
 }
 
 /* True if another service sends the files of the mount at `target` to its clients. */
@@ -168,11 +169,11 @@ static enum written_data classify_volume(const struct compose_service *service, 
     if (strstr(path, ":ro") != NULL) {
         return WRITES_NOTHING;
     }
-    if (name_words_has_any(DATABASES, name) || name_words_has_any(DATABASES, target) ||
+    if (name_hints_has_word(DATABASES, name) || name_hints_has_word(DATABASES, target) ||
         names_database_file(service)) {
         return WRITES_DATABASE;
     }
-    if (name_words_suggest_plain_files(name, target)) {
+    if (name_hints_suggest_plain_files(name, target)) {
         return WRITES_PLAIN_FILES;
     }
     return is_served_by_other(service, target) ? WRITES_SERVED_FILES : WRITES_UNKNOWN_DATA;
@@ -243,8 +244,8 @@ bool compose_is_likely_one_shot(const struct compose_service *service)
     const json_t *own = compose_definition(service);
     return json_object_get(service->out, "port") == NULL &&
            json_object_get(own, "healthcheck") == NULL &&
-           (name_words_has_any(ONE_SHOTS, bytes_of_str(service->original)) ||
-            name_words_has_any(ONE_SHOTS, image_name(own)) ||
+           (name_hints_has_word(ONE_SHOTS, bytes_of_str(service->original)) ||
+            name_hints_has_word(ONE_SHOTS, image_name(own)) ||
             (command_has_word(ONE_SHOTS, own) && !command_has_word(SERVER_COMMANDS, own) &&
              !command_has_word(WORKER_COMMANDS, own) && !is_called(service, true)));
 }
@@ -257,7 +258,7 @@ static const char *order_by_role(const struct compose_service *service)
     const bool has_command = json_array_size(json_object_get(own, "command")) > 0 ||
                              json_array_size(json_object_get(own, "entrypoint")) > 0;
     const bool is_worker =
-        name_words_has_any(WORKER_NAMES, name) || command_has_word(WORKER_COMMANDS, own);
+        name_hints_has_word(WORKER_NAMES, name) || command_has_word(WORKER_COMMANDS, own);
     /* A worker often has the variable PORT only because it shares the env_file of a server. */
     const bool is_port_doubtful =
         compose_get_key(own, "environment.PORT") != NULL && json_object_get(own, "ports") == NULL &&
@@ -271,7 +272,7 @@ static const char *order_by_role(const struct compose_service *service)
         return STOP_FIRST;
     }
     if (command_has_word(SERVER_COMMANDS, own) || command_has_word(WEB_SERVERS, own) ||
-        name_words_is_listed(SERVER_NAMES, name_words_main(name)) ||
+        name_hints_is_listed(SERVER_NAMES, name_hints_main_word(name)) ||
         is_web_server(service->original, own) || is_called(service, has_command)) {
         return START_FIRST;
     }

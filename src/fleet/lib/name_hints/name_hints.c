@@ -1,5 +1,5 @@
 /* Compares the words of names and paths with lists of words. */
-#include "name_words/name_words.h"
+#include "name_hints/name_hints.h"
 
 static const char PLAIN_FILES[] =
     " asset assets attachments avatars certs htdocs html images media mediafiles photos public "
@@ -14,7 +14,7 @@ static bool is_letter(uint8_t c)
     return (c | 0x20) >= 'a' && (c | 0x20) <= 'z';
 }
 
-struct bytes name_words_take(struct bytes *text)
+struct bytes name_hints_take_word(struct bytes *text)
 {
     while (text->len > 0 && !is_letter(text->data[0])) {
         *text = bytes_from(*text, 1);
@@ -28,7 +28,7 @@ struct bytes name_words_take(struct bytes *text)
     return word;
 }
 
-bool name_words_is_listed(const char *list, struct bytes word)
+bool name_hints_is_listed(const char *list, struct bytes word)
 {
     for (const char *at = list + 1; *at != '\0'; at += strcspn(at, " ") + 1) {
         if (bytes_eq_nocase(bytes_of(at, strcspn(at, " ")), word)) {
@@ -38,26 +38,27 @@ bool name_words_is_listed(const char *list, struct bytes word)
     return false;
 }
 
-bool name_words_has_any(const char *list, struct bytes text)
+bool name_hints_has_word(const char *list, struct bytes text)
 {
     while (text.len > 0) {
-        if (name_words_is_listed(list, name_words_take(&text))) {
+        if (name_hints_is_listed(list, name_hints_take_word(&text))) {
             return true;
         }
     }
     return false;
 }
 
-struct bytes name_words_main(struct bytes name)
+struct bytes name_hints_main_word(struct bytes name)
 {
     struct bytes last = {NULL, 0};
-    for (struct bytes word = name_words_take(&name); word.len > 0; word = name_words_take(&name)) {
-        last = name_words_is_listed(NAME_SUFFIXES, word) ? last : word;
+    for (struct bytes word = name_hints_take_word(&name); word.len > 0;
+         word = name_hints_take_word(&name)) {
+        last = name_hints_is_listed(NAME_SUFFIXES, word) ? last : word;
     }
     return last;
 }
 
-struct bytes name_words_basename(struct bytes path)
+struct bytes name_hints_basename(struct bytes path)
 {
     while (bytes_find(path, '/') < path.len) {
         path = bytes_from(path, bytes_find(path, '/') + 1);
@@ -65,11 +66,11 @@ struct bytes name_words_basename(struct bytes path)
     return path;
 }
 
-bool name_words_suggest_plain_files(struct bytes name, struct bytes path)
+bool name_hints_suggest_plain_files(struct bytes name, struct bytes path)
 {
-    const struct bytes directory = name_words_basename(path);
-    return name_words_is_listed(PLAIN_FILES, name_words_main(name)) ||
-           name_words_has_any(PLAIN_FILES, directory) ||
-           name_words_has_any(SCRATCH_FILES, directory) ||
-           (name_words_has_any(SCRATCH_FILES, name) && name_words_has_any(SCRATCH_FILES, path));
+    const struct bytes directory = name_hints_basename(path);
+    return name_hints_is_listed(PLAIN_FILES, name_hints_main_word(name)) ||
+           name_hints_has_word(PLAIN_FILES, directory) ||
+           name_hints_has_word(SCRATCH_FILES, directory) ||
+           (name_hints_has_word(SCRATCH_FILES, name) && name_hints_has_word(SCRATCH_FILES, path));
 }
