@@ -13,8 +13,11 @@ import sys
 from typing import Any
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / "lib"))
+import released
 import rig
-from rig import check
+import rules_rig
+from rig import check, wait_until
+from webhook import Webhook
 
 PROGRAM = pathlib.Path(sys.argv[1]).resolve()
 ACME = {"directory": "https://127.0.0.1:1/dir"}
@@ -107,6 +110,22 @@ def a_rule_keeps_its_receiver_and_options() -> None:
     check(rule(row["detail"])["receiver"] == "pager", rule(row["detail"]))
 
 
+def an_upgraded_cluster_replaces_rules_and_labels_alerts_as_before() -> None:
+    webhook = Webhook()
+    with rig.Cluster(PROGRAM, 1, start=False) as upgraded:
+        (node,) = upgraded.nodes
+        node.directory = released.unpack(upgraded.root, released.SECOND)[0]
+        node.start()
+        wait_until("the level rises", lambda: rig.ask(node.http, "PUT", "/v1/flotilla/level", '{"raise": true}').status == 200)
+        for flags in (["--for", "2m", "--label", "team=a", "--webhook", webhook.url("/deep")], []):
+            rules_rig.command(PROGRAM, node, "rules", "set", "deep", "depth > 5", "--every", "200ms", *flags)
+        deep = rules_rig.rules(node)["deep"]
+        check((deep["for"], deep["labels"]) == ("0s", {}), deep)
+        rules_rig.write(node, [({"__name__": "depth"}, 9)])
+        alert = wait_until("the rule notifies its webhook", lambda: webhook.alerts("/deep", "deep"))[0]
+        check(alert["labels"].get("__name__") == "depth", str(alert))
+
+
 def a_backup_without_keep_does_not_shorten_the_retention() -> None:
     (folder := cluster.root / "backups").mkdir()
     cli("backup", str(folder))
@@ -139,7 +158,8 @@ def access_commands_name_the_rules_that_they_drop() -> None:
 
 
 CASES = [a_gateway_file_keeps_certificates_until_it_turns_them_off, gateway_commands_name_the_guards_that_they_remove,
-         a_rule_keeps_its_receiver_and_options, a_backup_without_keep_does_not_shorten_the_retention,
+         a_rule_keeps_its_receiver_and_options, an_upgraded_cluster_replaces_rules_and_labels_alerts_as_before,
+         a_backup_without_keep_does_not_shorten_the_retention,
          fewer_replicas_and_a_lost_token_get_a_warning, access_commands_name_the_rules_that_they_drop]
 
 if __name__ == "__main__":

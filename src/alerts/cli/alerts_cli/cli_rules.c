@@ -3,6 +3,7 @@
 #include "alert_rules/rule.h"
 #include "alerts_cli/alerts_cli.h"
 #include "json_in/json_in.h"
+#include "level/level.h"
 #include "text/text.h"
 
 #include <stdio.h>
@@ -259,6 +260,23 @@ const json_t *cli_alerts_find_named(const json_t *rows, const char *name)
     return NULL;
 }
 
+/* Replaces the rule `stored`, which may be NULL. The scripts of a cluster from before feature level
+ * 5 rely on a missing flag to reset its setting, so only the destination of the alerts is kept. */
+static int replace_rule(const struct cli_work *work, const json_t *stored)
+{
+    json_t *status = NULL;
+    if (stored != NULL) {
+        CLIENT_TRY(client_json(&work->client, BYTES_LITERAL("/v1/flotilla/status"), &status));
+    }
+    const bool keeps_all = client_number(json_object_get(status, "level"), "origin") >= LEVEL_FIFTH;
+    json_t *destination = json_pack("{ss ss}", "receiver", client_text(stored, "receiver"),
+                                    "webhook_host", client_text(stored, "webhook_host"));
+    const int code = put_rule(work, keeps_all ? stored : destination);
+    json_decref(destination);
+    json_decref(status);
+    return code;
+}
+
 int cli_rules_set(const struct cli_work *work)
 {
     const struct alerts_cli_options *options = alerts_cli_options_of(work);
@@ -269,7 +287,7 @@ int cli_rules_set(const struct cli_work *work)
     /* A recording rule cannot have the settings of an alert. */
     const bool stops_alerting = stored != NULL && client_text(stored, "record")[0] == '\0' &&
                                 options->record != NULL && options->record[0] != '\0';
-    const int code = put_rule(work, stops_alerting ? NULL : stored);
+    const int code = replace_rule(work, stops_alerting ? NULL : stored);
     if (code == CLIENT_OK) {
         cli_warn_of_dropped_receiver(work, stored);
     }

@@ -224,6 +224,9 @@ void rule_runtime_add_delivery_problems(const struct rule_runtime *runtime,
 
 /* Cancels all requests. Call this after rule_runtime_cancel_notify for every rule. */
 void alert_rules_close_channels(struct alert_rules_controller *rules);
+/* True if the cluster was founded at feature level 5 or later. The receivers of an older cluster
+ * may rely on its labels. */
+bool alert_rules_is_new_cluster(const struct controller *controller);
 
 /* ---- alert_replication.c --------------------------------------------------------------------- */
 

@@ -382,8 +382,7 @@ static enum err read_upgrade_time(void *ret_time_ms, struct table_txn *txn)
     return level_read_upgrade_time(txn, LEVEL_FIFTH, ret_time_ms);
 }
 
-/* The receivers of an older cluster may rely on its labels. */
-static bool is_founded_at_fifth_level(const struct controller *controller)
+bool alert_rules_is_new_cluster(const struct controller *controller)
 {
     clk_ms upgraded_ms = 0;
     return node_peek(controller->edge, 0, read_upgrade_time, &upgraded_ms) == ERR_OK &&
@@ -464,7 +463,7 @@ static struct notification_group make_group(const struct alert_route *route,
                                        .every_ms = rule->every_ms,
                                        .is_of_problems = rule->source == RULE_SOURCE_PROBLEMS,
                                        .alerts = ret_selection->alerts};
-    group.names_cluster = is_founded_at_fifth_level(&route->runtime->rules->controller);
+    group.names_cluster = alert_rules_is_new_cluster(&route->runtime->rules->controller);
     if (route->runtime->delivery.is_heartbeat_due) {
         select_heartbeat(rule, ret_selection, &group);
         ret_selection->alerts->cluster_id =

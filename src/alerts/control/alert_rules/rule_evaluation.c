@@ -549,7 +549,7 @@ static bool apply_alerting_result(struct rule_runtime *runtime,
     struct rule_run *run = &runtime->run;
     const clk_ms now_ms = cluster_time_of(run->slot_ms);
     const bool is_starting = is_starting_up(runtime);
-    const uint32_t level = node_level(runtime->rules->controller.node);
+    const bool is_new_cluster = alert_rules_is_new_cluster(&runtime->rules->controller);
     if (run->has_new_query || (!runtime->is_partial && !is_starting)) {
         run->uncertain_ms = 0;
     } else if (runtime->is_partial && (run->uncertain_ms == 0 || !run->was_partial)) {
@@ -561,7 +561,7 @@ static bool apply_alerting_result(struct rule_runtime *runtime,
         &runtime->alerts, &(struct alert_evaluation){.found = found,
                                                      .rule = &runtime->rule,
                                                      .now_ms = now_ms,
-                                                     .omits_metric_names = level >= LEVEL_FIFTH,
+                                                     .omits_metric_names = is_new_cluster,
                                                      .is_held = is_alert_held,
                                                      .found_since = pending_since,
                                                      .context = runtime});

@@ -7,6 +7,7 @@
 #include "clk/clk_now.h"
 #include "cluster_clock/cluster_clock.h"
 #include "jobs/jobs.h"
+#include "level/level_origin.h"
 #include "logstore_controller/logstore_controller.h"
 #include "payloads/payloads.h"
 #include "process/machine.h"
@@ -420,9 +421,11 @@ static enum err render_status(struct api_read *read, struct json_out *out,
     }
     write_raft(&rows);
     json_out_field_str(out, "members_wait", status->members_wait);
-    json_out_key(out, "level");
-    json_out_object(out);
+    uint32_t origin = 0;
+    TRY(level_read_origin(snapshot->txn, &origin));
+    json_out_field_object(out, "level");
     api_write_level(out, web->node, status);
+    json_out_field_u64(out, "origin", origin);
     json_out_object_end(out);
     enum err err = api_write_group_summary(out, snapshot->txn);
     write_clock(out, web->node);
