@@ -142,6 +142,14 @@ def service_file_page(text, page, root):
     return replace_tables(page, "| Key | Default | Description |", tables)
 
 
+def upgrades_page(text, page, _root):
+    groups = rows_of(text, rf"NOTE\([A-Z]+, (?P<change>{TEXT}), (?P<step>{TEXT})\)", r'\.heading = "(?P<subject>[^"]+)"')
+    if sum(len(rows) for _, rows in groups) != text.count("\n    NOTE("):
+        raise ValueError("has rows that cannot be parsed: write each NOTE(...) on one line")
+    return replace_tables(page, "| Change | What to do |",
+                          {heading: [f"| {joined(row['change'])} | {joined(row['step'])} |\n" for row in rows] for heading, rows in groups})
+
+
 def whole(make):
     """Adapts a function that makes a whole page from a table of X(...)."""
     def checked(text, _page, _root):
@@ -155,7 +163,8 @@ def whole(make):
 PAGES = {"docs/reference/events.md": ("src/base/log/events.h", whole(events_page)),
          "docs/reference/metrics.md": ("src/base/metrics/table.h", whole(metrics_page)),
          "docs/reference/problems.md": ("src/cluster/core/problem/codes.h", whole(problems_page)),
-         "docs/reference/service-file.md": ("src/fleet/cli/fleet_cli/cli_service_file_help.c", service_file_page)}
+         "docs/reference/service-file.md": ("src/fleet/cli/fleet_cli/cli_service_file_help.c", service_file_page),
+         "docs/guides/upgrades.md": ("src/app/tools/cluster_up/up_notes.c", upgrades_page)}
 
 
 def main():

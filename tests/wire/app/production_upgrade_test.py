@@ -38,7 +38,15 @@ def services_keep_running_and_only_their_shims_stay_old() -> None:
     before = instance_pids()
     site.operator.run("rm", BINARY)
     site.operator.write(BINARY, pathlib.Path(PROGRAM).read_bytes(), 0o755)
-    output = site.flotilla("cluster", "upgrade", "--from", BINARY)
+    notes = " ".join(site.flotilla("cluster", "upgrade", "--dry-run").split())
+    has(notes, "at feature version 4", "run flotilla cluster up --encrypt", "certificates: off", "nothing was changed")
+    for text in ("backups schedule", "guard_lifted", "--metrics-disk", "`", "]("):  # no volumes, no guards, no older version, no Markdown
+        check(text not in notes, notes)
+    # Without the context's token, the command cannot tell what the cluster uses.
+    has(" ".join(site.flotilla("cluster", "upgrade", "--dry-run", "root@m1").split()), "backups schedule", "guard_lifted")
+    check(site.leader().status()["level"]["newest"] == 4, "the dry run has upgraded a node")
+    checks, _, output = site.flotilla("cluster", "upgrade", "--from", BINARY).partition("Uploading")
+    has(checks, "Upgrade notes")
     check("restart" not in output and instance_pids() == before, output)
     for machine in site.machines:
         def only_shims_are_old(machine: Machine = machine) -> bool:
@@ -87,6 +95,13 @@ def the_cluster_switches_to_the_tunnel_and_its_own_firewall_without_a_restart() 
     check(instance_pids() == before, "an instance has restarted")
 
 
+def cluster_up_still_replaces_the_alert_receiver() -> None:
+    site.flotilla("cluster", "up", "--alerts", site.webhook.url("/rotated"), "--no-firewall-check")
+    site.flotilla("receivers", "test", "default")
+    check(site.webhook.bodies("/rotated"), "the receiver has its earlier URL")
+    has(site.flotilla("cluster", "upgrade", "--dry-run"), "no upgrade notes")
+
+
 if __name__ == "__main__":
     if (old := released.program(released.LATEST)) is None:
         sys.exit(rig.skip_all(released.why_missing()))
@@ -94,4 +109,5 @@ if __name__ == "__main__":
     sys.exit(run_cases(site, [services_keep_running_and_only_their_shims_stay_old, new_instances_are_isolated_and_have_new_shims,
                               an_upgrade_from_a_shell_keeps_the_spawner_in_the_sandbox,
                               a_machine_that_joins_before_the_feature_version_rises_gets_the_old_firewall,
-                              the_cluster_switches_to_the_tunnel_and_its_own_firewall_without_a_restart]))
+                              the_cluster_switches_to_the_tunnel_and_its_own_firewall_without_a_restart,
+                              cluster_up_still_replaces_the_alert_receiver]))

@@ -35,7 +35,8 @@ static const struct flag FLAGS_UP[] = {
     {"encrypt", FLAG_SWITCH, NULL, "Move the service traffic of an existing cluster into a WireGuard tunnel, after testing it", AT(encrypt)},
     {"no-encryption", FLAG_SWITCH, NULL, "Do not encrypt the service traffic of a new cluster", AT(no_encryption)},
     FLAGS_SHARED, CLI_FLAG_YES};
-static const struct flag FLAGS_UPGRADE[] = {FLAGS_SHARED};
+static const struct flag FLAGS_UPGRADE[] = {
+    {"dry-run", FLAG_SWITCH, NULL, "Only check the cluster's health, and print its upgrade notes", AT(dry_run)}, FLAGS_SHARED};
 static const struct flag FLAGS_REPLACE[] = {FLAGS_REMOVAL, FLAGS_NEW_MACHINE, FLAGS_SHARED, CLI_FLAG_YES};
 static const struct flag FLAGS_REMOVE[] = {FLAGS_REMOVAL, FLAGS_SSH, CLI_FLAG_YES};
 static const struct flag FLAGS_NODE[] = {
@@ -49,15 +50,17 @@ static const struct cli_command COMMANDS[] = {
      "and backups, and saves a context. Automatic certificates accept the CA's terms of service.\n"
      "Run it again to resume, to add machines, or to get a context on another computer. Without MACHINE,\n"
      "it uses the machines of the current context. It asks before it changes a cluster that is in use,\n"
-     "and before a flag replaces a setting that the cluster already has.\n",
+     "and before a flag replaces a setting of a cluster that was created at feature version 5 or later.\n",
      "  flotilla cluster up root@a root@b root@c --alerts https://hooks.slack.com/services/...\n"
      "  flotilla cluster up root@a root@b root@c root@d          add a machine\n"
      "  flotilla cluster up root@x root@y root@z --restore backup.key\n",
      FLAGS_OF(FLAGS_UP), .run = up_run_up},
     {"cluster upgrade", "[MACHINE...]", "Upgrade a cluster over ssh, one node at a time",
-     "Installs the version of this command, or that of --from, without downtime. The command takes a\n"
-     "backup, waits for a healthy cluster before and after each node, and stops at the first problem.\n"
+     "Installs the version of this command, or that of --from, without downtime. The command prints\n"
+     "the upgrade notes that apply to the cluster, takes a backup, waits for a healthy cluster before and\n"
+     "after each node, and stops at the first problem.\n"
      "Without MACHINE, it uses the machines that flotilla cluster up has saved in the current context.\n",
+     "  flotilla cluster upgrade --dry-run\n"
      "  flotilla cluster upgrade\n"
      "  flotilla cluster upgrade root@a root@b root@c --from flotilla_0.4.0_amd64.deb\n",
      FLAGS_OF(FLAGS_UPGRADE), .run = up_run_upgrade},

@@ -15,18 +15,24 @@
 
 #define LETS_ENCRYPT "https://acme-v02.api.letsencrypt.org/directory"
 
+/* The scripts of a cluster from before feature level 5 rely on flags to replace its settings. */
+static bool always_applies_flags(const struct up *up)
+{
+    return client_number(json_object_get(up->first->status, "level"), "origin") < LEVEL_FIFTH;
+}
+
 /* Returns whether a flag may replace a setting that the cluster has. The flag may be left over from
  * the first run, and another command may have changed the setting since. */
 static bool may_replace(struct up *up, const char *flag, const char *present, const char *loss)
 {
-    if (!up->work.options.yes && !cli_needs_confirmation(&up->work)) {
+    if (!always_applies_flags(up) && !up->work.options.yes && !cli_needs_confirmation(&up->work)) {
         up_print(
             "Warning: %s was not applied, and the cluster keeps %s. Add --yes to replace that.",
             flag, present);
         return false;
     }
     up_print("Warning: %s replaces %s. %s", flag, present, loss);
-    return cli_confirm(&up->work, "Replace it?") == CLIENT_OK;
+    return always_applies_flags(up) || cli_confirm(&up->work, "Replace it?") == CLIENT_OK;
 }
 
 /* ---- certificates ---------------------------------------------------------------------------- */
@@ -123,7 +129,7 @@ static bool may_set_receiver(struct up *up, const json_t *receivers)
         const char *present =
             up_format(up, "the alert receiver at %s (%s)", client_text(receiver, "host"),
                       client_text(receiver, "format"));
-        if (up_has(receiver, "host", host)) {
+        if (up_has(receiver, "host", host) && !always_applies_flags(up)) {
             up_print("Keeping %s. To change its URL, run flotilla receivers set default URL.",
                      present);
             return false;

@@ -44,6 +44,7 @@ struct up_options {
     bool encrypt;
     bool no_encryption;
     bool abandon_data;
+    bool dry_run;
 };
 
 struct up_machine {
@@ -164,6 +165,8 @@ const char *up_api_address(struct up *up, const struct up_machine *machine);
 void up_print_cluster(struct up *up, const char *result);
 /* Sets up the first deployment, certificates, the alert receiver and backups. */
 int up_set_defaults(struct up *up);
+/* Prints the notes that may apply to the cluster. Requires the status of `machines[0]`. */
+void up_print_upgrade_notes(struct up *up);
 
 /* ---- up_network.c ---------------------------------------------------------------------------- */
 

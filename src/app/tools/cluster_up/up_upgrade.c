@@ -148,22 +148,29 @@ static int prepare_upgrade(struct up *up)
                            "or save them in the context with flotilla cluster up");
         }
     }
-    up_print("Uploading the new version");
-    UP_MACHINES_FOREACH(machine, up)
-    {
-        CLIENT_TRY(up_stage(up, machine, false));
-    }
     up_print("Checking the cluster's health");
     if (wait_until_all_are_healthy(up) != CLIENT_OK) {
         return client_next(CLIENT_FAILED,
                            "nothing was changed; repair the cluster and run the command again");
     }
+    up_print_upgrade_notes(up);
     return CLIENT_OK;
 }
 
 static int upgrade_cluster(struct up *up)
 {
     CLIENT_TRY(prepare_upgrade(up));
+    if (up->options.dry_run) {
+        up_print("The cluster is healthy, and nothing was changed.");
+        return CLIENT_OK;
+    }
+    up_print("Uploading the new version");
+    UP_MACHINES_FOREACH(each, up)
+    {
+        CLIENT_TRY(up_stage(up, each, false));
+    }
+    /* The upload may have taken minutes. */
+    CLIENT_TRY(wait_until_all_are_healthy(up));
     struct up_machine *machine = next_machine(up);
     if (machine != NULL) {
         up_print("Taking a backup in /var/backups/flotilla on %s", machine->name);
@@ -195,7 +202,19 @@ static int upgrade_cluster(struct up *up)
     return CLIENT_OK;
 }
 
+/* The context's token goes only to the context's own machines. */
+static int use_context(struct up *up)
+{
+    struct context context = {.token = ""};
+    if (up->work.words.count == 0) {
+        CLIENT_TRY(up_add_machines_of_context(up, "name the machines, as in root@a root@b root@c",
+                                              &context));
+    }
+    up->token = context.token;
+    return CLIENT_OK;
+}
+
 int up_run_upgrade(const struct cli_call *call)
 {
-    return up_run_command(call, NULL, upgrade_cluster);
+    return up_run_command(call, use_context, upgrade_cluster);
 }
