@@ -1,1 +1,2 @@
 lib_sources += files('nacos_document.c')
+lib_deps += dependency('openssl', version: '>=3.0')
