@@ -259,6 +259,8 @@ def without_a_quorum_nothing_is_reported_missing_or_outdated() -> None:
         is_error(query(client, "absent"), 500, "leader")
         check(nacos_rig.http(A.nacos, "GET", CONFIGS, name("absent")).status >= 500, "a document is reported missing over HTTP")
         check(listen(client, {"local": md5("newer")}) == [], "the client's copy is reported outdated")
+        check(poll(A, f"local\x02G\x02{md5('newer')}\x01", 600).status == 500, "a poll does not send its client elsewhere")
+        client.next_push("ConnectResetRequest", 30)
         B.start()
         C.start()
         client.next_push(NOTIFY, 30)

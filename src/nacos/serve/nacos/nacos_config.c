@@ -19,8 +19,7 @@
 
 struct bytes nacos_config_project(const struct nacos_call *call)
 {
-    const struct access_holder *who = web_calling_service(call->ask.http);
-    return access_is_isolated(who) ? who->member->project : bytes_of(NULL, 0);
+    return access_isolated_project(web_calling_service(call->ask.http));
 }
 
 enum err nacos_config_resolve(const struct nacos_call *call, struct nacos_wanted *wanted,

@@ -8,7 +8,7 @@
 enum {
     POLL_MARGIN_MS = 500, /* the response must arrive before the client's timeout */
     POLL_MAX_MS = 10 * 60 * 1000,
-    LOCAL_POLL_MS = 3000, /* without a quorum, the client soon compares again */
+    LOCAL_POLL_MS = 3000, /* of a node without a quorum */
     UNCHANGED = 1,        /* values of a poll's index */
     CHANGED = 2,
     PAGE_SIZE_DEFAULT = 10
@@ -81,6 +81,10 @@ static void respond_to_poll(struct web_read *read, const struct node_snapshot *s
             nacos_config_differs(&document, item->md5, read->consistency == NODE_STALE)) {
             err = append_polled_name(&item->name, http->out);
         }
+    }
+    /* Without a quorum, the node cannot tell that nothing has changed. Clients try another one. */
+    if (err == ERR_OK && http->out->len == 0 && read->consistency == NODE_STALE) {
+        err = ERR_NO_LEADER;
     }
     if (err != ERR_OK) {
         web_refuse(call->ask.frontend, http, err, NULL);

@@ -48,6 +48,7 @@ struct connection {
     clk_ns probed_at;       /* a probe is outstanding if this is later than `active_at` */
     clk_ns failing_since;   /* of the first retry since the last acknowledgement, or 0 */
     struct access_id token; /* of the last call that needed a permission */
+    clk_ns cut_off_since;   /* when the timer first found the node without a quorum, or 0 */
     bool is_reset;
     bool owes_setup_ack;
     bool owes_probe;
@@ -315,6 +316,22 @@ static void retry_pushes(struct connection *connection)
 
 /* ---- the life of a connection ---------------------------------------------------------------- */
 
+/* A node without a quorum receives no configuration changes, so its listeners must try another
+ * node. Service discovery keeps working, and has connections of its own in every SDK. */
+static void move_listeners_if_cut_off(struct connection *connection, clk_ns now)
+{
+    const struct nacos_connection *head = &connection->head;
+    if (head->config == NULL || head->naming != NULL || !node_is_cut_off(head->nacos->web.node)) {
+        connection->cut_off_since = 0;
+    } else if (connection->cut_off_since == 0) {
+        connection->cut_off_since = now;
+    } else if (now >= connection->cut_off_since + PROBE_TIMEOUT) {
+        connection->cut_off_since = 0;
+        connection->owes_reset = true;
+        http_grpc_stream_wake(connection->stream);
+    }
+}
+
 /* Runs every few seconds. A probe has its full time even if this node was paused before it. */
 static void on_timer(struct loop_timer *timer)
 {
@@ -332,6 +349,7 @@ static void on_timer(struct loop_timer *timer)
     if (connection->unacknowledged_count == 0) {
         connection->failing_since = 0;
     }
+    move_listeners_if_cut_off(connection, now);
     retry_pushes(connection);
     if (connection->failing_since != 0 && now >= connection->failing_since + ACK_PATIENCE) {
         close_connection(connection, NACOS_CLIENT_RESET, "it does not acknowledge pushes");
