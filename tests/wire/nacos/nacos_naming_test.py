@@ -201,6 +201,8 @@ def all_protocols_find_each_other_and_list_a_process_once() -> None:
         check(len(listed) == 4 and hosts(client, "mixed")[2]["metadata"]["own"] == "yes" and in_consul("mixed") == {1, 2, 3, 4}, str(listed))
         wait_until("Eureka lists each once", lambda: sum(app == "MIXED" for app, _ in eureka_rig.instances_of(eureka.listed())) == 4)
         check(service_names(client).count("mixed") == 1 and "MIXED" not in service_names(client), str(service_names(client)))
+        rig.ask(NODE.http, "PUT", "/v1/flotilla/settings/zookeeper.mirror.plain", json.dumps({"value": "/mirror"}))
+        wait_until("ZooKeeper clients find it", lambda: "127.0.0.1#1#DEFAULT#mixed" in str(link.call("children", "/mirror/mixed", False)))
         rig.ask(NODE.http, "PUT", "/v1/agent/service/maintenance/c?enable=true")
         wait_push(client, {1, 3, 4})
         register(client, "mixed", instance(3, enabled=False))

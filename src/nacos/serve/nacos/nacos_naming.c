@@ -1,11 +1,13 @@
 /* Lists the handlers of Nacos's service discovery, resolves the service that a call names, and
  * lists the services. */
 #include "access/access_isolation.h"
+#include "http/http_request_conn.h"
 #include "log/log.h"
 #include "mem/mem.h"
 #include "nacos/nacos_naming_priv.h"
 #include "rnd/rnd.h"
 #include "text/text.h"
+#include "token_cache/token_cache_service.h"
 
 #define LOG_INTERVAL CLK_S(10)
 
@@ -23,6 +25,17 @@ static struct nacos_name read_qualifiers(const struct nacos_call *call)
         .namespace =
             param_or(call, call->is_grpc ? "namespace" : "namespaceId", NACOS_PUBLIC_NAMESPACE),
         .group = param_or(call, "groupName", NACOS_DEFAULT_GROUP)};
+}
+
+/* Also recognizes a service while ACLs are disabled, so that the list of denials predicts the same
+ * checks that enabled ACLs would make. */
+static const struct access_holder *find_calling_service(const struct nacos_call *call)
+{
+    const struct access_holder *who = web_calling_service(call->ask.http);
+    return who != NULL || web_asks(&call->ask)
+               ? who
+               : token_cache_service_of_connection(call->nacos->web.edge,
+                                                   http_request_conn(call->ask.http));
 }
 
 /* Completes a target whose `name` is set. `who` is the deployed service that calls, or NULL. Its
@@ -63,15 +76,21 @@ bool nacos_target_read(struct nacos_call *call, enum access_level need, struct b
         name->service = rest;
     }
     const char *fault = nacos_name_fault(name);
-    if (fault == NULL &&
-        resolve_target(web_calling_service(call->ask.http), need, ret_target) != ERR_OK) {
+    if (fault == NULL && resolve_target(find_calling_service(call), need, ret_target) != ERR_OK) {
         fault = "a service's namespace, group and name have at most 1020 bytes together";
     }
     if (fault != NULL) {
         nacos_fail(call, NACOS_INVALID_PARAM, "%s", fault);
         return false;
     }
-    return !web_refuse_access(&call->ask, ACCESS_SERVICE, need, ret_target->acl_name);
+    if (web_refuse_access(&call->ask, ACCESS_SERVICE, need, ret_target->acl_name)) {
+        return false;
+    }
+    if (need == ACCESS_READ && !nacos_name_is_dubbo(name->service)) {
+        token_cache_record_lookup(call->nacos->web.edge, http_request_conn(call->ask.http),
+                                  ret_target->acl_name);
+    }
+    return true;
 }
 
 /* ---- the list of services -------------------------------------------------------------------- */
@@ -164,7 +183,7 @@ static void handle_service_list(struct nacos_call *call)
         return;
     }
     struct service_search search = {
-        .call = call, .who = web_calling_service(call->ask.http), .wanted = read_qualifiers(call)};
+        .call = call, .who = find_calling_service(call), .wanted = read_qualifiers(call)};
     search.wanted.service = BYTES_LITERAL("any");
     const char *fault = nacos_name_fault(&search.wanted);
     if (fault != NULL) {

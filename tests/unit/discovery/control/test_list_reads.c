@@ -66,12 +66,28 @@ static void records_reach_a_node_with_another_clock(void **state)
     list_reads_free(to);
 }
 
+static void nacos_reads_keep_the_record_format_of_released_versions(void **state)
+{
+    (void)state;
+    struct list_reads *from = list_reads_new();
+    struct list_reads *to = list_reads_new();
+    struct list_cache_expiry expiry = {0};
+    list_reads_record(from, LIST_NACOS, SHOP, 0, T0);
+    /* The key, one slot with two varints of 3 bytes, and three empty slots. */
+    assert_int_equal(send_records(from, false, to), 8 + 6 + 3 * 2);
+    list_reads_raise_expiry(to, list_reads_key(SHOP), 9 * T0, &expiry);
+    assert_true(expiry.at == 9 * T0 + CLK_S(35) && expiry.protocol == LIST_NACOS);
+    list_reads_free(from);
+    list_reads_free(to);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(a_list_is_used_for_one_cache_period),
         cmocka_unit_test(a_ttl_extends_the_period_and_a_watcher_gets_time_to_react),
         cmocka_unit_test(records_reach_a_node_with_another_clock),
+        cmocka_unit_test(nacos_reads_keep_the_record_format_of_released_versions),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
