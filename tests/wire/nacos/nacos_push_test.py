@@ -1,6 +1,7 @@
 #!/usr/bin/env python3
 """Pushes are repeated until acknowledged, and end with the token's permission. nacos_push_test.py FLOTILLA [CASE...]."""
 
+import itertools
 import pathlib
 import sys
 
@@ -11,6 +12,7 @@ from nacos_rig import Client, Json, http  # noqa: E402
 from rig import check  # noqa: E402
 
 NOTIFY = "ConfigChangeNotifyRequest"
+VERSIONS = itertools.count()
 READER = 'key_prefix "nacos/" { policy = "read" }'
 
 
@@ -23,7 +25,7 @@ def listen(client: Client, *names: str) -> None:
 
 
 def publish(name: str, token: str = "") -> None:
-    answer = http(PORT, "POST", "/v1/cs/configs", {**document(name), "content": "1", "accessToken": token})
+    answer = http(PORT, "POST", "/v1/cs/configs", {**document(name), "content": next(VERSIONS), "accessToken": token})
     check(answer.status == 200, answer.text())
 
 
@@ -66,7 +68,7 @@ def a_token_is_accepted_in_each_of_nacoss_places() -> None:
     secret = CLUSTER.token("places", READER)["SecretID"]
     for params, headers in (({"accessToken": secret}, {}), ({"username": "any", "password": secret}, {}), ({}, {"accessToken": secret}),
                             ({}, {"Authorization": f"Bearer {secret}"})):
-        check(http(PORT, "GET", "/v1/cs/configs", {**document("early"), **params}, headers).text() == "1", f"{params} {headers}")
+        check(http(PORT, "GET", "/v1/cs/configs", {**document("early"), **params}, headers).status == 200, f"{params} {headers}")
     check(http(PORT, "GET", "/v1/cs/configs", document("early")).status == 403, "a read without a token")
     with Client(PORT, "wrong") as client:
         response = client.request("ConfigQueryRequest", b"not JSON, and never parsed")
@@ -89,10 +91,23 @@ def a_subscriber_that_loses_its_permission_or_token_is_disconnected() -> None:
         other.call("HealthCheckRequest")
 
 
+def steady_pushes_do_not_postpone_the_checks_of_a_connection() -> None:
+    reader, writer = CLUSTER.token("steady", READER), CLUSTER.token("last", READER)
+    with Client(PORT, reader["SecretID"]) as client:
+        listen(client, "steady")
+        client.call("ConfigBatchListenRequest", {"listen": True, "configListenContexts": []}, {"accessToken": writer["SecretID"]})
+        CLUSTER.acl("DELETE", f"token/{writer['AccessorID']}")
+        for _ in range(int(50 * rig.SLOWDOWN)):
+            publish("steady", CLUSTER.root_token)
+            if client.ended.wait(0.2):
+                return
+        raise rig.Failure("the connection of a revoked token has stayed open")
+
+
 if __name__ == "__main__":
     CASES = [a_push_is_repeated_unless_it_is_acknowledged_as_a_success, more_pushes_than_may_be_unacknowledged_all_arrive,
              a_subscription_from_before_acls_gets_no_push, a_token_is_accepted_in_each_of_nacoss_places,
-             a_subscriber_that_loses_its_permission_or_token_is_disconnected]
+             a_subscriber_that_loses_its_permission_or_token_is_disconnected, steady_pushes_do_not_postpone_the_checks_of_a_connection]
     with nacos_rig.Cluster(sys.argv[1], 1) as CLUSTER:
         PORT = CLUSTER.nodes[0].nacos
         sys.exit(rig.run_cases([case for case in CASES if case.__name__ in sys.argv[2:] or not sys.argv[2:]]))

@@ -122,6 +122,7 @@ def login_needs_a_tokens_secret_with_acls() -> None:
     secret = CLUSTER.enable_acls()
     check(http(PORT, "POST", LOGIN, {"username": "any", "password": secret, "accessToken": "old"}).json()["accessToken"] == secret, "no token")
     expect_status(http(PORT, "POST", LOGIN, {"username": "nacos", "password": "nacos", "accessToken": secret}), 403, "token's secret")
+    expect_status(http(PORT, "POST", LOGIN, {"username": "nacos"}), 403, "password is missing")
     with Client(PORT) as client:
         client.call("HealthCheckRequest")
 

@@ -24,9 +24,10 @@
 
 #include <stdio.h>
 
-#define PROBE_AFTER   CLK_S(20)
-#define PROBE_TIMEOUT CLK_S(5)
-#define ACK_PATIENCE  CLK_S(150) /* Nacos gives up after 50 attempts */
+#define CHECK_INTERVAL CLK_MS(2500)
+#define PROBE_AFTER    CLK_S(20)
+#define PROBE_TIMEOUT  CLK_S(5)
+#define ACK_PATIENCE   CLK_S(150) /* Nacos gives up after 50 attempts */
 
 enum {
     RETRY_AFTER_S = 3,
@@ -54,8 +55,6 @@ struct connection {
     bool owes_probe;
     bool owes_reset;
 };
-
-static void on_timer(struct loop_timer *timer);
 
 static struct connection *connection_of(struct nacos_connection *head)
 {
@@ -242,9 +241,7 @@ static struct bytes next_push(struct connection *connection)
         push->request_id = connection->last_request_id;
         push->retry_at_s = now_s(connection) + RETRY_AFTER_S;
         list_move_to_tail(&connection->unacknowledged, &push->link);
-        if (connection->unacknowledged_count++ == 0) {
-            loop_timer_after(nacos->web.loop, &connection->timer, CLK_S(RETRY_AFTER_S), on_timer);
-        }
+        connection->unacknowledged_count++;
         metric_add(&nacos->stats.pushes, 1);
         return end_request(connection, push->kind->request_type, &out);
     }
@@ -332,7 +329,8 @@ static void move_listeners_if_cut_off(struct connection *connection, clk_ns now)
     }
 }
 
-/* Runs every few seconds. A probe has its full time even if this node was paused before it. */
+/* Runs at a fixed interval, which traffic does not postpone. A probe has its full time even if this
+ * node was paused before it. */
 static void on_timer(struct loop_timer *timer)
 {
     struct connection *connection = CONTAINER_OF(timer, struct connection, timer);
@@ -360,8 +358,7 @@ static void on_timer(struct loop_timer *timer)
         connection->owes_probe = true;
         http_grpc_stream_wake(connection->stream);
     }
-    loop_timer_after(loop_of(connection), timer,
-                     connection->unacknowledged_count > 0 ? CLK_S(1) : PROBE_TIMEOUT, on_timer);
+    loop_timer_after(loop_of(connection), timer, CHECK_INTERVAL, on_timer);
 }
 
 static void set_up(struct connection *connection, const json_t *request)
@@ -407,7 +404,7 @@ static void *on_stream_open(struct http_request *request, struct http_grpc_call 
     list_init(&connection->unacknowledged);
     list_push_back(&nacos->connections, &connection->link);
     metric_gauge_set(&nacos->stats.connections, (int64_t)++nacos->connection_count);
-    loop_timer_after(nacos->web.loop, &connection->timer, PROBE_TIMEOUT, on_timer);
+    loop_timer_after(nacos->web.loop, &connection->timer, CHECK_INTERVAL, on_timer);
     return connection;
 }
 

@@ -28,12 +28,17 @@ struct bytes nacos_presented_secret(const struct nacos_call *call)
 static void handle_login(struct nacos_call *call)
 {
     const struct bytes password = nacos_param(call, "password");
-    if (web_asks(&call->ask) && web_caller(call->ask.http) == NULL) {
+    const struct access_holder *who = web_caller(call->ask.http);
+    if (web_asks(&call->ask) && who == NULL) {
         if (call->ask.caught_up) {
             nacos_fail(call, NACOS_NO_RIGHT, "no token has this secret: " NACOS_LOGIN_HINT);
         } else {
             web_catch_up(&call->ask); /* another node may have created the token a moment ago */
         }
+        return;
+    }
+    if (password.len == 0 && who != NULL && access_id_eq(&who->id, &ACCESS_ANONYMOUS)) {
+        nacos_fail(call, NACOS_NO_RIGHT, "the password is missing: " NACOS_LOGIN_HINT);
         return;
     }
     struct json_out out;

@@ -547,8 +547,8 @@ static void on_frames_written(struct tcp_send_req *req, enum err err)
 {
     struct http_grpc_session *grpc = CONTAINER_OF(req, struct http_grpc_session, send);
     grpc->is_sending = false;
-    buf_clear(&grpc->out);
-    buf_release_if_empty(&grpc->out);
+    /* Most connections of a service are idle. */
+    buf_recycle(&grpc->out, grpc->conn->server->grpc_service != NULL ? 0 : SEND_MAX);
     if (err != ERR_OK) {
         http_conn_close(grpc->conn);
     }
