@@ -164,7 +164,9 @@ class Node(rig.Node):
     flags: dict[str, str] = {}
 
     def arguments(self, **changes: object) -> list[str]:
-        return super().arguments(**{"nacos": f"{self.host}:{self.nacos}", **self.flags, **changes})
+        settings: dict[str, object] = {"nacos": f"{self.host}:{self.nacos}"}
+        settings.update(self.flags)
+        return super().arguments(**(settings | changes))
 
 
 class Cluster(rig.Cluster):

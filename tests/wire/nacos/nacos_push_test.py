@@ -66,8 +66,9 @@ def a_subscription_from_before_acls_gets_no_push() -> None:
 
 def a_token_is_accepted_in_each_of_nacoss_places() -> None:
     secret = CLUSTER.token("places", READER)["SecretID"]
-    for params, headers in (({"accessToken": secret}, {}), ({"username": "any", "password": secret}, {}), ({}, {"accessToken": secret}),
-                            ({}, {"Authorization": f"Bearer {secret}"})):
+    places: list[tuple[Json, dict[str, str]]] = [({"accessToken": secret}, {}), ({"username": "any", "password": secret}, {}),
+                                                 ({}, {"accessToken": secret}), ({}, {"Authorization": f"Bearer {secret}"})]
+    for params, headers in places:
         check(http(PORT, "GET", "/v1/cs/configs", {**document("early"), **params}, headers).status == 200, f"{params} {headers}")
     check(http(PORT, "GET", "/v1/cs/configs", document("early")).status == 403, "a read without a token")
     with Client(PORT, "wrong") as client:

@@ -67,7 +67,7 @@ static enum err add_form_params(struct bytes text, struct arena *arena, struct n
 enum err nacos_params_from_form(struct bytes query, struct bytes form, struct arena *arena,
                                 struct nacos_params *ret_params, struct err_note *note)
 {
-    struct nacos_params params;
+    struct nacos_params params = {0};
     TRY(allocate_params(count_form_params(query) + count_form_params(form), arena, &params, note));
     TRY(add_form_params(query, arena, &params, note));
     TRY(add_form_params(form, arena, &params, note));
@@ -142,7 +142,7 @@ static enum err add_json_param(const char *key, const json_t *field, struct aren
 enum err nacos_params_from_json(json_t *object, struct arena *arena,
                                 struct nacos_params *ret_params, struct err_note *note)
 {
-    struct nacos_params params;
+    struct nacos_params params = {0};
     TRY(allocate_params(json_object_size(object), arena, &params, note));
     for (void *at = json_object_iter(object); at != NULL; at = json_object_iter_next(object, at)) {
         const json_t *field = json_object_iter_value(at);
