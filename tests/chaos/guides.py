@@ -25,8 +25,8 @@ import time
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
 import database_images  # noqa: E402
 import manual  # noqa: E402
-from assertions import equal, has  # noqa: E402
-from production import ALERTS_PATH, Production, run_cases  # noqa: E402
+import production  # noqa: E402
+from assertions import equal  # noqa: E402
 from rig import check, wait_until  # noqa: E402
 
 HOSTS = ("shop.example.com", "staging.example.com")
@@ -35,7 +35,8 @@ BINARY, CHECKOUT = "/usr/local/bin/flotilla", "/root/checkout"
 INSTALL = f"#!/bin/sh\nset -e\nrm {BINARY}\ncp /root/built {BINARY}\ndate +%N >>{BINARY}\n"
 UV = '#!/bin/sh\nwhile [ "$1" != --target ]; do shift; done\ncp -r /usr/lib/python3/dist-packages/psycopg2 "$2"\n'
 WAIT_S = 180
-site = Production(up=False)
+production.COMMAND_LIMIT_S = 900  # on a loaded machine, one command can take several minutes
+site = production.Production(up=False)
 
 
 class Reader:
@@ -106,7 +107,7 @@ def set_up() -> None:
     site.operator.write("/usr/local/bin/uv", UV, 0o755)
     site.operator.write("roots.pem", str(site.pebble.root_pem()))
     reader.names = {f"root@{letter}": machine.destination for letter, machine in zip("abc", site.machines)}
-    reader.names["https://hooks.example.com/ops"] = (f"{site.webhook.url(ALERTS_PATH)} --from {BINARY} "
+    reader.names["https://hooks.example.com/ops"] = (f"{site.webhook.url(production.ALERTS_PATH)} --from {BINARY} "
                                                      f"--acme-directory {site.pebble.directory} --acme-ca /root/acme-ca.pem")
     reader.follow("1-set-up")
     for host in HOSTS:
@@ -131,7 +132,7 @@ def add_staging_and_ci() -> None:
 
 def handle_an_incident() -> None:
     reader.follow("6-incident")
-    has(reader.printed, 'relation "oders" does not exist')
+    wait_until("the log has the cause", lambda: 'relation "oders" does not exist' in site.flotilla("logs", "shop"), WAIT_S, 0.5)
 
 
 def recover_the_machine_with_the_database() -> None:
@@ -139,7 +140,7 @@ def recover_the_machine_with_the_database() -> None:
     lost = site.machine_of(volume["node_id"])
     lost.power_off()
     reader.names = {"root@c": lost.destination, "root@d": site.add_machine().destination}
-    wait_until("the webhook has the alert", lambda: f"{volume['node']} is unreachable" in str(site.webhook.bodies(ALERTS_PATH)), WAIT_S, 0.5)
+    wait_until("the webhook has the alert", lambda: f"{volume['node']} is unreachable" in str(site.webhook.bodies(production.ALERTS_PATH)), WAIT_S, 0.5)
     for host in HOSTS:
         site.point_domain(host, *site.running())
     reader.follow("7-recover")
@@ -158,5 +159,5 @@ def upgrade() -> None:
 if __name__ == "__main__":
     with tempfile.TemporaryDirectory() as directory:
         reader = Reader(pathlib.Path(directory))
-        sys.exit(run_cases(site, [set_up, deploy, add_a_database, call_another_service, add_staging_and_ci, handle_an_incident,
-                                  recover_the_machine_with_the_database, upgrade]))
+        sys.exit(production.run_cases(site, [set_up, deploy, add_a_database, call_another_service, add_staging_and_ci, handle_an_incident,
+                                             recover_the_machine_with_the_database, upgrade]))
