@@ -130,8 +130,7 @@ size_t text_shown_len(struct bytes text);
 /* Replaces with '?' each byte that belongs to a control character, a text direction control or
  * invalid UTF-8. */
 void text_hide_controls(uint8_t *text, size_t len);
-/* Appends the Unicode code point `letter` (at most 0x10ffff) as UTF-8. Returns ERR_FULL if it does
- * not fit. */
+/* Appends `code_point` (at most 0x10ffff) as UTF-8. Returns ERR_FULL if it does not fit. */
 ERR_CHECKED enum err text_append_utf8(uint32_t code_point, struct buf *to);
 
 /* Converts ISO 8859-1 (Latin-1) text to UTF-8 and appends it. Returns ERR_FULL if it does not

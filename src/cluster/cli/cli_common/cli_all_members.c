@@ -23,7 +23,7 @@ struct member_http_request_batch {
 };
 
 /* Runs all calls that have a non-zero timeout concurrently. `read` converts each result to the
- * member's element of `asking->answers`. */
+ * member's element of `queries->responses`. */
 static void run_member_queries(struct member_http_request_batch *queries,
                                json_t *(*read)(const json_t *member,
                                                const struct http_result *result))

@@ -33,7 +33,7 @@ struct token_cache {
     bool is_confirmed; /* `table` is confirmed not to be outdated state from before startup */
     bool was_alone;    /* `table` was used unconfirmed while this node had no quorum */
     bool has_tokens;   /* the replicated state has tokens, regardless of what `table` says */
-    /* the replicated default policy was deny at some time since `believed` was set */
+    /* the replicated default policy was deny at some time since `is_confirmed` was set */
     bool has_denied;
     struct token_cache_demand demand;
     struct token_cache_consul_agent_settings *local;

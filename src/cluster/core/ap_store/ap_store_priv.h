@@ -319,7 +319,7 @@ void ap_merge_received_vector(struct ap_store *store);
 /* ---- ap_audit.c ---------------------------------------------------------------------------- */
 
 /* Starts an audit of this node's records against `peer` if their digests keep differing. Call after
- * the peer's heartbeat; `odd` holds the owners whose digests differed. */
+ * the peer's heartbeat; `differing` holds the owners whose digests differed. */
 void ap_audit_if_digests_differ(struct ap_store *store, struct ap_peer *peer,
                                 const struct ap_node_set *differing);
 bool ap_receive_audit(struct ap_store *store, struct ap_peer *peer, struct reader *r);

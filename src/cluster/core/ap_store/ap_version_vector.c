@@ -4,7 +4,8 @@
 #include "mem/mem.h"
 
 enum {
-    LINE_HAS_PAST_GAP = 0x80 /* flag in a line's count byte: the `named` write follows the spans */
+    /* flag in a line's count byte: the `past_gap` write follows the spans */
+    LINE_HAS_PAST_GAP = 0x80
 };
 
 bool ap_node_set_is_empty(const struct ap_node_set *set)

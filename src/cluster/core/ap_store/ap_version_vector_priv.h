@@ -82,17 +82,17 @@ bool ap_vector_add_write(struct ap_version_vector *vector, struct ap_write_id do
 bool ap_vector_cover_older_incarnations(struct ap_version_vector *vector, uint32_t owner,
                                         uint64_t incarnation);
 /* Records that the write `dot` exists, without covering it. Returns true if it became the owner's
- * newest known write beyond a gap (`named`). */
+ * newest known write beyond a gap (`past_gap`). */
 bool ap_vector_add_out_of_order(struct ap_version_vector *vector, struct ap_write_id dot);
-/* Calls ap_vector_add_out_of_order for the `named` write of each line of `other`. Returns true if
- * the vector changed. */
+/* Calls ap_vector_add_out_of_order for the `past_gap` write of each line of `other`. Returns true
+ * if the vector changed. */
 bool ap_vector_merge_out_of_order(struct ap_version_vector *vector,
                                   const struct ap_version_vector *other);
-/* Returns the newest write that the line covers or holds in `named`. If that is the incarnation
+/* Returns the newest write that the line covers or holds in `past_gap`. If that is the incarnation
  * `floor`, the counter is UINT64_MAX. */
 struct ap_write_id ap_owner_newest_write(const struct ap_version_vector_entry *line);
-/* Merges `other` into `vector`, including the `named` writes. Returns true if the vector gained an
- * incarnation. */
+/* Merges `other` into `vector`, including the `past_gap` writes. Returns true if the vector gained
+ * an incarnation. */
 bool ap_vector_merge(struct ap_version_vector *vector, const struct ap_version_vector *other);
 
 void ap_vector_write(struct writer *w, const struct ap_version_vector *vector);

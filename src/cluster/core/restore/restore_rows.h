@@ -32,7 +32,7 @@ struct restore_rows {
     uint32_t cluster_level;
     /* For the hooks that encode rows (machine_hooks.h). */
     struct buf body;       /* receives the command for one row */
-    struct buf removed;    /* the `lines` of struct kv_removed: removed key subtrees */
+    struct buf removed;    /* the `markers` of struct kv_removed: removed key subtrees */
     uint64_t applied;      /* applied index of the state in the backup file */
     uint32_t acl_named[2]; /* the ACL policies and roles so far; see access_restore_row_encode */
     /* Private. */

@@ -33,7 +33,7 @@ void soft_queue_done(struct soft_queue *queue);
 
 /* Queues a copy of a changed AP store record. */
 void ap_queue_add_record(struct soft_queue *queue, const struct soft_record *record);
-/* Queues the current reachability of all nodes: one enum soft_sight per node id. */
+/* Queues the current reachability of all nodes: one enum ap_reachability per node id. */
 void ap_queue_add_reachability(struct soft_queue *queue,
                                const uint8_t reachability[MEMBER_COUNT_MAX + 1]);
 /* Sends the queued updates to the apply thread. The node calls it after each loop iteration. */

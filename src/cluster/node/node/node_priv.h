@@ -273,7 +273,7 @@ struct node_edge {
     } frame_lanes[LANES_KINDS];
 
     struct list passes; /* list of struct pass: pending writes forwarded to other nodes */
-    struct list guests; /* list of struct incoming_write: pending writes forwarded by other nodes */
+    struct list guests; /* list of the pending struct write_forwarded_from_peer */
     /* struct group_forward_target: the node used for each group without a replica here */
     struct map group_vias;
     clk_ns down_at[NODE_ID_MAX + 1]; /* when the connection to each peer last closed */

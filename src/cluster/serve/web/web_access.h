@@ -26,7 +26,7 @@
 #define WEB_BY_AGENT "X-Flotilla-Agent"
 
 /* Authorizes the request, then runs the route's handler or rejects the request. Either may happen
- * after the call returns. `ask` is copied. */
+ * after the call returns. `request` is copied. */
 void web_admit(const struct web_ask *request);
 /* Authorizes a request again after it has waited. Rejects it and returns true if its token no
  * longer exists or no longer permits the route. */

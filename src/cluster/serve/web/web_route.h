@@ -81,12 +81,12 @@ static inline bool web_param(const struct web_ask *request, const char *name,
 /* True if the query parameter is present and its value is neither "0" nor "false". */
 bool web_flag(const struct web_ask *ask, const char *name);
 
-/* web_answer_json ends the request with status 200, the complete JSON in `request->out`, and the
+/* web_answer_json ends the request with status 200, the complete JSON in `ask->http->out`, and the
  * extra headers in `fields`. If the writer `out` has failed because the response is too large, it
  * responds with 500. */
 void web_answer_json(const struct web_ask *ask, const struct json_out *out,
                      const struct http_field *fields, size_t field_count);
-/* Initializes a JSON writer on the empty `request->out`. The output is indented if the query has
+/* Initializes a JSON writer on the empty `ask->http->out`. The output is indented if the query has
  * ?pretty. */
 void web_json_begin(const struct web_ask *ask, struct json_out *ret_out);
 

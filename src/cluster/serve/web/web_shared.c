@@ -317,7 +317,7 @@ static enum err build_next_part(struct web_slice *slice, const struct node_snaps
 }
 
 /* Finishes building a body, successfully or not, and evicts bodies as needed. The waiting requests
- * remain in `making`, which the caller must free. */
+ * remain in `builder`, which the caller must free. */
 static void finish_body(struct cached_body_builder *builder, enum err err)
 {
     struct web_cached_body *body = builder->body;

@@ -149,7 +149,7 @@ static enum err confirm_unfetched_were_deleted(struct migration_source *source,
     return err;
 }
 
-/* Replaces the list entries in `*things` with the full items, fetched individually. */
+/* Replaces the list entries in `*objects` with the full items, fetched individually. */
 static enum err fetch_full_items_of_list(struct migration_source *source,
                                          const struct list_endpoints *reading, json_t **objects,
                                          struct err_note *note)

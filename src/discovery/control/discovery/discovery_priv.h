@@ -100,7 +100,7 @@ ERR_CHECKED enum err discovery_apply_to_ap_store(struct discovery *d,
                                                  struct node_result *ret_result);
 
 /* Defined in discovery_plan.c. */
-/* Where a catalog instance is stored now (`where`), and where it belongs (`mode`). */
+/* Where a catalog instance is stored now (`storage`), and where it belongs (`mode`). */
 struct discovery_instance_storage {
     struct catalog_where storage;
     enum registry_mode mode;

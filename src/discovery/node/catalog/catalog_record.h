@@ -52,7 +52,7 @@ struct catalog_about {
     struct bytes service;
 };
 
-/* Builds a record's key in `dest`. The fields of `about` must be within the registry's size
+/* Builds a record's key in `dest`. The fields of `record_id` must be within the registry's size
  * limits. */
 struct bytes catalog_record_key(const struct catalog_about *record_id,
                                 uint8_t dest[CATALOG_KEY_MAX]);

@@ -68,13 +68,14 @@ void eureka_respond_error(const struct web_ask *request, enum err err, const cha
 uint16_t eureka_http_status_for_error(enum err err);
 /* Chooses the response format as Eureka does: XML, unless the Accept header contains "json". */
 enum eureka_format eureka_negotiate_format(const struct http_request *request);
-/* Renders a single instance into `request->out` and makes it the body of `answer`. Returns ERR_FULL
- * if it does not fit. */
+/* Renders a single instance into `web_request->http->out` and makes it the body of `answer`.
+ * Returns ERR_FULL if it does not fit. */
 ERR_CHECKED enum err eureka_set_instance_body(const struct web_ask *request,
                                               const struct eureka_instance *instance,
                                               struct eureka_response *answer);
 /* Gets the request body, decompressed if it is gzip-encoded; the result may be stored in
- * `request->out`. Returns false if decoding failed and an error response has been sent. */
+ * `web_request->http->out`. Returns false if decoding failed and an error response has been
+ * sent. */
 bool eureka_decompressed_request_body(const struct web_ask *web_request, struct bytes *ret_body);
 /* Returns the first of the instance's virtual addresses (VIPs) for which the caller lacks write
  * access, or an empty slice if there is none. An instance is listed under each of its VIPs, so it

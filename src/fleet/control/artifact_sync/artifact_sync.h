@@ -61,7 +61,7 @@ struct artifact_sync_unpacked_dir_request {
      * even while no node has the artifact. It is then called once with the result: ERR_OK with the
      * directory's absolute path in `text`, or ERR_NO_SPACE, ERR_BAD_INPUT, ERR_TOO_LARGE or ERR_IO
      * with the reason in `text`. `text` is valid only during the call. The callback may call
-     * artifact_sync_request_dir or artifact_sync_cancel_request for any request. */
+     * artifact_sync_request_unpacked_dir or artifact_sync_cancel_request for any request. */
     void (*on_status)(struct artifact_sync_unpacked_dir_request *request, enum err err,
                       const char *text);
     /* The remaining fields are private and must be zero-initialized. */
@@ -76,7 +76,8 @@ struct artifact_sync_unpacked_dir_request {
  * artifact_sync_cancel_request. No quorum is required. */
 void artifact_sync_request_unpacked_dir(struct artifact_sync *artifacts, struct bytes hash,
                                         struct artifact_sync_unpacked_dir_request *request);
-/* Like artifact_sync_request_dir, for the file itself (ARTIFACT_PACKED) or either unpacked form. */
+/* Like artifact_sync_request_unpacked_dir, for the file itself (ARTIFACT_PACKED) or either unpacked
+ * form. */
 void artifact_sync_request_local_copy(struct artifact_sync *artifacts,
                                       const struct artifact_hash *hash,
                                       enum artifact_storage_form form,
@@ -85,8 +86,8 @@ void artifact_sync_request_local_copy(struct artifact_sync *artifacts,
 const char *artifact_sync_packed_file_path(const struct artifact_sync *artifacts,
                                            const struct artifact_hash *hash,
                                            char dest[ARTIFACT_STORE_PATH_MAX]);
-/* Withdraws a request made with artifact_sync_request_dir; this is also required after a failure.
- * Does nothing if the request is not active. */
+/* Withdraws a request made with artifact_sync_request_unpacked_dir; this is also required after a
+ * failure. Does nothing if the request is not active. */
 void artifact_sync_cancel_request(struct artifact_sync_unpacked_dir_request *request);
 
 /* ---- on an edge thread that serves clients --------------------------------------------------- */

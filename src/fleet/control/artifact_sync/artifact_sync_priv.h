@@ -82,9 +82,9 @@ struct tracked_artifact {
     bool is_evictable;
     /* last time at which each form (such as packed or unpacked) was needed */
     clk_ns used[ARTIFACT_FORMS];
-    /* list of struct artifact_sync_request that have not received their result yet */
+    /* list of struct artifact_sync_unpacked_dir_request that have no result yet */
     struct list waiting;
-    struct list holding; /* list of struct artifact_sync_request that have received their result */
+    struct list holding; /* the requests that have received their result */
     /* senders of STORE requests that are waiting for a final response */
     struct lanes_node_thread_address requesters[ARTIFACT_SYNC_REQUESTERS_MAX];
     uint32_t requester_count;

@@ -35,7 +35,7 @@ struct release_analysis *release_analysis_new(const struct release_analysis_cfg 
 /* Frees the analysis state. Accepts NULL. */
 void release_analysis_free(struct release_analysis *analysis);
 
-/* Returns the recommended count and the canary verdict for a service; implements the `advise`
+/* Returns the recommended count and the canary verdict for a service; implements the `analyze`
  * callback of rollout_planner_input. This call is also how the module learns about new and changed
  * services. */
 void release_analysis_get_advice(struct release_analysis *analysis,

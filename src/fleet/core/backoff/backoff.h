@@ -18,7 +18,7 @@ struct backoff_restart_budget {
 /* The restart backoff state of one process. Initialize it to zero. */
 struct backoff {
     clk_ns delay; /* the last delay, without jitter */
-    clk_ns since; /* start of the time window in which `spent` counts restarts */
+    clk_ns since; /* start of the time window in which `restarts` is counted */
     uint32_t restarts;
 };
 

@@ -35,7 +35,7 @@ enum {
     OLD_ARGS_MAX = 128
 };
 
-/* True if `text` has 1 to `most` bytes, all of them from a-z, 0-9 or the string `more`. If
+/* True if `text` has 1 to `max` bytes, all of them from a-z, 0-9 or the string `more`. If
  * `capitals` is set, A-Z is allowed too. */
 static bool has_only_name_chars(struct bytes text, size_t max, bool capitals, const char *more)
 {

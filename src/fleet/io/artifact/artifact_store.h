@@ -84,7 +84,7 @@ ERR_CHECKED enum err artifact_store_commit(struct artifact_store_op *task);
  * the size of the partial file, or 0 if there is none. */
 ERR_CHECKED enum err artifact_store_verify(struct artifact_store_op *task,
                                            uint64_t *ret_part_bytes);
-/* Appends to `to` up to `most` bytes of the packed artifact, starting at `offset`. Errors:
+/* Appends to `to` up to `max` bytes of the packed artifact, starting at `offset`. Errors:
  * ERR_NOT_FOUND, ERR_FULL. */
 ERR_CHECKED enum err artifact_store_read(struct artifact_store_op *task, uint64_t offset,
                                          size_t max, struct buf *to);

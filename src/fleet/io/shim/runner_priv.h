@@ -199,7 +199,7 @@ void runner_apply_server_request(struct instance_runner *runner,
 void runner_start_probe(struct instance_runner *runner, const struct wire_probe_message *probe);
 /* Starts an exec session (exec.h) that talks over the socket `caller`. The socket is borrowed. */
 void runner_start_exec_session(struct instance_runner *runner, int caller);
-/* Event handlers of the main loop. Call runner_reap_children after SIGCHLD, and each life_read
+/* Event handlers of the main loop. Call runner_reap_children after SIGCHLD, and each runner_read_*
  * function when its descriptor is readable. */
 void runner_reap_children(struct instance_runner *runner);
 void runner_read_output(struct output_stream *stream);

@@ -85,7 +85,7 @@ static enum err render_fleet_rows(struct render_context *s, const char *key,
 /* ---- instances ------------------------------------------------------------------------------- */
 
 struct instance_status {
-    struct fleet_row report; /* `born` is 0 if the instance's node has not reported yet */
+    struct fleet_row report; /* its `created_index` is 0 until the node has reported */
     struct member member;
     /* The instance has or will have a process. False if it has ended or was abandoned with its
      * node. */

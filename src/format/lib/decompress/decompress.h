@@ -16,9 +16,9 @@ enum compression_format {
     COMPRESSION_SNAPPY   /* a single snappy block */
 };
 
-/* Decompresses `packed` (less than 4 GiB) and appends at most `max` bytes to `to`, whose limit must
- * allow that many. Returns ERR_TOO_LARGE if the output would exceed `max`, or ERR_BAD_INPUT if the
- * input is malformed. On failure, partial output may have been appended. */
+/* Decompresses `compressed` (less than 4 GiB) and appends at most `max` bytes to `to`, whose limit
+ * must allow that many. Returns ERR_TOO_LARGE if the output would exceed `max`, or ERR_BAD_INPUT if
+ * the input is malformed. On failure, partial output may have been appended. */
 ERR_CHECKED enum err decompress(enum compression_format format, struct bytes compressed, size_t max,
                                 struct buf *to);
 

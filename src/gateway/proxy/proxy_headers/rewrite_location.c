@@ -78,8 +78,8 @@ static bool matches_authority(struct host_port address, struct bytes authority, 
            bytes_eq_nocase(address.host, other.host);
 }
 
-/* Returns whether `spot` refers to the instance: by its address, by its host name, or by the host
- * to which the route rewrites requests. */
+/* Returns whether `address` refers to the instance: by its IP address, by its host name, or by
+ * the host to which the route rewrites requests. */
 static bool is_instance_address(const struct gw_exchange *ex, struct host_port address,
                                 uint16_t port)
 {

@@ -28,7 +28,7 @@ struct bytes label_counts_copy_text(struct label_counts *counts, struct bytes te
 /* Adds a row, whose key must outlive the table. Does nothing if the table is full. */
 void label_counts_add(struct label_counts *counts, struct label_pair_count row);
 /* Sorts the rows by name and value, and merges equal keys: sums are added and flags are united.
- * Returns `count` rows, which are valid until the next label_counts_add. */
+ * Returns `counts->count` rows, which are valid until the next label_counts_add. */
 struct label_pair_count *label_counts_sort_and_merge(struct label_counts *counts);
 
 /* ---- loki_json_paths.c ----------------------------------------------------------------------- */

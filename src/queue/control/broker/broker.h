@@ -37,7 +37,7 @@ enum {
 };
 
 /* Creates the broker of `edge`. Call it for one edge at a time, before the frontends start (see
- * `doors.c`). */
+ * queue_server.c). */
 void broker_open(struct node_edge *edge);
 /* Frees the edge's broker, which must have no clients left. Does nothing if the edge has no
  * broker. */

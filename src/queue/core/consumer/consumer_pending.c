@@ -1,7 +1,7 @@
 /* Decides what should happen to a consumer's pending messages at a given time.
  *
  * The reads on the delivering edge thread and the operation that it then proposes both use
- * consumer_classify_entry, so the operation does what the read predicted. */
+ * consumer_choose_pending_action, so the operation does what the read predicted. */
 #include "consumer/consumer_priv.h"
 
 #include "map/map.h"

@@ -4,14 +4,14 @@
  *   blocks_format.c  encoding of records, file headers and indexes
  *   blocks_write.c   appending, syncing and sealing
  *   blocks_read.c    loading indexes, reading and scrubbing
- *   blocks_compact.c    reclaiming space
+ *   blocks_compact.c reclaiming space
  *
  * States of a file:
  *   OPEN --full, or corrupt--> CLOSED --synced, index written--> SEALED
  *   UNEXAMINED (from an earlier start) --valid header--> SEALED, or --full scan--> CLOSED
  *
  * Lock order: a thread that holds the lock of a stream's files may take the lock of `struct
- * blocks`, never the reverse. */
+ * block_store`, never the reverse. */
 #ifndef BLOCKS_BLOCKS_PRIV_H
 #define BLOCKS_BLOCKS_PRIV_H
 

@@ -17,7 +17,7 @@ struct peers_bootstrap_cfg {
     void *self;
 };
 
-/* Listens for `duration`, and closes the port again. Blocks. Errors are as for peers_new. */
+/* Listens for `cfg->duration`, and closes the port again. Blocks. Errors are as for peers_new. */
 ERR_CHECKED enum err peers_bootstrap_listen(const struct peers_bootstrap_cfg *cfg,
                                             struct err_note *note);
 

@@ -7,7 +7,7 @@
  *   search_coordinator_state: search_plan -- list files -->  search_incoming_calls:
  *   logstore_controller_list_files
  *     search_outgoing_calls            -- read file --->    a job: search_unit
- *     jobs: search_gather     <-- response ----
+ *     jobs: search_merge      <-- response ----
  *
  * From feature version 4, searches for metric samples take the path in search_series.h instead.
  *

@@ -251,13 +251,12 @@ struct part_stream_stats *part_templates_count_line(struct part_line_template_co
 /* ---- part_walk.c: iterating over a segment's intact lines, without duplicate batches --------- */
 
 /* Consecutive, well-formed lines of one batch and stream. The data is valid only during the
- * callback. With `part_walk.keeps_all`, `lines` stays valid as long as the window
- * does. */
+ * callback. With the walk's `keeps_all`, `lines` stays valid as long as the window does. */
 struct part_consecutive_lines {
     struct part_stream_stats stream;
     struct bytes lines;
     const struct batch_id *id;
-    uint32_t batch; /* the batch's number in `part_walk.ids` */
+    uint32_t batch; /* the batch's number in the walk's `ids` */
 };
 
 struct part_segment_walk {

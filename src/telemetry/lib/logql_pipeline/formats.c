@@ -1,4 +1,4 @@
-/* Implements the stages that rewrite a line or its labels: line_format, label_format_assignment and
+/* Implements the stages that rewrite a line or its labels: line_format, label_format and
  * decolorize. */
 #include "logql_pipeline/template.h"
 #include "text/escape.h"

@@ -1,5 +1,4 @@
-/* Parses the templates of line_format and label_format_assignment into a tree, and runs them on log
- * lines. */
+/* Parses the templates of line_format and label_format into a tree, and runs them on log lines. */
 #include "logql_pipeline/template.h"
 
 #include "text/quote.h"

@@ -1,4 +1,4 @@
-/* Implements the templates of line_format and label_format_assignment: the commonly used subset of
+/* Implements the templates of line_format and label_format: the commonly used subset of
  * Go's text/template.
  *
  *   template = { text | "{{" action "}}" }          "{{- " and " -}}" trim adjacent white space

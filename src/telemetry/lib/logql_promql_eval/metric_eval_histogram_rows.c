@@ -62,7 +62,7 @@ static double scale_of_terms(const struct series_table *table)
     return table->aggregate->aggregation == QL_AGGREGATE_AVG ? METRIC_EVAL_MEAN_SCALE : 1;
 }
 
-/* Returns what remains in the row of the histogram `handle` at `step`. */
+/* Returns what remains in the row of the histogram `handle` at `key->step`. */
 static double route_histogram(struct metric_evaluation *evaluation, struct series_table *table,
                               const struct histogram_sum *key, double handle)
 {

@@ -77,12 +77,12 @@ struct logql_label_filter {
     double number;
 };
 
-/* A name="text" argument of a json, logfmt or label_format_assignment stage. */
+/* A name="text" argument of a json, logfmt or label_format stage. */
 struct logql_assignment {
     struct bytes name;
     /* JSON path, logfmt key or template; equals `name` if only a name was given */
     struct bytes text;
-    bool is_rename; /* true for the form `label_format_assignment name=other` */
+    bool is_rename; /* true for the form `label_format name=other` */
     const struct logql_assignment *next;
 };
 
