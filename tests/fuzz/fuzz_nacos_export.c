@@ -5,6 +5,7 @@
 #include "list/list.h"
 #include "nacos_document/nacos_document.h"
 #include "nacos_export/nacos_export.h"
+#include "text/utf8.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 
@@ -30,9 +31,9 @@ static void read_export(struct bytes file)
     for (size_t i = 0; err == ERR_OK && i < self.export.count; i++) {
         const struct nacos_exported *document = &self.export.documents[i];
         CHECK(nacos_export_find(&self.export, document->path) == document);
-        CHECK(document->is_skipped ? self.skipped-- > 0
-                                   : document->content.len <= KV_VALUE_MAX &&
-                                         nacos_document_is_text(document->content));
+        CHECK(document->is_skipped
+                  ? self.skipped-- > 0
+                  : document->content.len <= KV_VALUE_MAX && text_is_utf8(document->content));
     }
     nacos_export_done(&self.export);
 }
@@ -46,7 +47,7 @@ static void read_poll(struct bytes list)
     while (nacos_document_next_polled(&list, &name, &md5) == ERR_OK) {
         buf_clear(&key);
         CHECK(nacos_document_key(BYTES_LITERAL("shop"), &name, &key, &note) != ERR_OK ||
-              nacos_document_is_text(buf_bytes(&key)));
+              text_is_utf8(buf_bytes(&key)));
     }
 }
 

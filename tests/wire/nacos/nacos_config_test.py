@@ -245,9 +245,9 @@ def a_node_that_lags_misses_no_change_and_serves_no_old_one() -> None:
         listen(client, {"lagging": ""})
         slow.process.send_signal(signal.SIGSTOP)
         check(all(leader.put(FOLDER + "lagging", str(number)) for number in range(200)), "not written")
-        asked = POOL.submit(query, client, "lagging")
+        pending = POOL.submit(query, client, "lagging")
         slow.process.send_signal(signal.SIGCONT)
-        check(asked.result()["content"] == "199" and next_change(client, "lagging")["content"] == "199", asked.result())
+        check(pending.result()["content"] == "199" and next_change(client, "lagging")["content"] == "199", pending.result())
 
 
 def without_a_quorum_nothing_is_reported_missing_or_outdated() -> None:

@@ -84,21 +84,21 @@ enum err nacos_document_key(struct bytes project, const struct nacos_document_na
 enum err nacos_document_next_polled(struct bytes *list, struct nacos_document_name *ret_name,
                                     struct bytes *ret_md5)
 {
-    struct bytes words[4] = {{NULL, 0}};
+    struct bytes fields[4] = {{NULL, 0}};
     size_t count = 0;
     const size_t end = bytes_find(*list, 1);
-    for (size_t at = 0; at <= end; at += words[count++].len + 1) {
-        if (end == list->len || count == COUNT_OF(words)) {
+    for (size_t at = 0; at <= end; at += fields[count++].len + 1) {
+        if (end == list->len || count == COUNT_OF(fields)) {
             return ERR_BAD_INPUT;
         }
-        words[count] = bytes_of(list->data + at, end - at);
-        words[count].len = bytes_find(words[count], 2);
+        fields[count] = bytes_of(list->data + at, end - at);
+        fields[count].len = bytes_find(fields[count], 2);
     }
     if (count < 3) {
         return ERR_BAD_INPUT;
     }
-    *ret_name = (struct nacos_document_name){words[3], words[1], words[0]};
-    *ret_md5 = words[2];
+    *ret_name = (struct nacos_document_name){fields[3], fields[1], fields[0]};
+    *ret_md5 = fields[2];
     *list = bytes_from(*list, end + 1);
     return ERR_OK;
 }
@@ -141,17 +141,6 @@ bool nacos_document_flags(struct bytes key, struct bytes type, uint64_t *ret_fla
 }
 
 /* ---- content --------------------------------------------------------------------------------- */
-
-bool nacos_document_is_text(struct bytes content)
-{
-    for (size_t at = 0, len = 0; at < content.len; at += len) {
-        len = content.data[at] < 0x80 ? 1 : text_letter_len(bytes_from(content, at));
-        if (len == 0) {
-            return false;
-        }
-    }
-    return true;
-}
 
 enum err nacos_document_md5(struct bytes content, char dest[NACOS_MD5_TEXT])
 {

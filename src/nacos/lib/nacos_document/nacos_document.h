@@ -42,8 +42,6 @@ const char *nacos_document_type(struct bytes key, uint64_t flags);
 /* Finds the flags that give the document this type. Returns false if Nacos has no such type. */
 bool nacos_document_flags(struct bytes key, struct bytes type, uint64_t *ret_flags);
 
-/* True if the content is UTF-8. Clients decode and encode it again before they compute its MD5. */
-bool nacos_document_is_text(struct bytes content);
 /* Returns ERR_UNSUPPORTED if OpenSSL has no MD5, as in FIPS mode. */
 ERR_CHECKED enum err nacos_document_md5(struct bytes content, char dest[NACOS_MD5_TEXT]);
 

@@ -4,8 +4,8 @@
 #include "archive/zip_reader.h"
 #include "doc/doc.h"
 #include "kv/kv.h"
-#include "nacos_document/nacos_document.h"
 #include "text/text.h"
+#include "text/utf8.h"
 
 #include <stdlib.h>
 
@@ -167,7 +167,7 @@ static enum err add_document(struct export_reader *reader, const struct zip_entr
                                         .group = bytes_of(path.data, bytes_find(path, '/')),
                                         .data_id = last_segment(path)};
     enum err err = ERR_OK;
-    if (!nacos_document_is_text(path)) {
+    if (!text_is_utf8(path)) {
         err = err_note_set(&why, ERR_BAD_INPUT,
                            "its name is not UTF-8; import the archive as Nacos exported it");
     } else if (document->group.len + 1 + document->data_id.len != path.len) {

@@ -7,6 +7,7 @@
 #include "config_release/config_release.h"
 #include "mem/mem.h"
 #include "nacos/nacos_config_priv.h"
+#include "text/utf8.h"
 #include "web/web_write.h"
 #include "web_instances/web_instances.h"
 
@@ -67,7 +68,7 @@ enum err nacos_config_get(const struct nacos_call *call, struct table_txn *txn, 
     const uint64_t hash = hash_bytes(config->seed, key) + view.count;
     struct nacos_cached_digest *cached = &config->digests[hash % NACOS_DIGEST_SLOTS];
     if (cached->key_hash != hash || cached->modify_index != record.modify_index) {
-        struct nacos_digest digest = {.is_text = nacos_document_is_text(record.value)};
+        struct nacos_digest digest = {.is_text = text_is_utf8(record.value)};
         TRY(nacos_document_md5(record.value, digest.md5));
         *cached = (struct nacos_cached_digest){hash, record.modify_index, digest};
     }
@@ -287,7 +288,7 @@ static bool reject_content(struct nacos_call *call, struct bytes content)
         nacos_fail(call, NACOS_INVALID_PARAM,
                    "the content has %zu bytes, and the limit is %d; split the document",
                    content.len, KV_VALUE_MAX);
-    } else if (!nacos_document_is_text(content)) {
+    } else if (!text_is_utf8(content)) {
         nacos_fail(call, NACOS_INVALID_PARAM, "the content is not UTF-8");
     } else if (get_option(call, "encryptedDataKey").len > 0) {
         nacos_fail(call, NACOS_NOT_IMPLEMENTED,

@@ -53,10 +53,10 @@ static enum err compare_polled(struct web_read *read, struct table_txn *txn, uin
 
 static enum err append_polled_name(const struct nacos_document_name *name, struct buf *to)
 {
-    const struct bytes words[] = {name->data_id, name->group, name->tenant};
+    const struct bytes fields[] = {name->data_id, name->group, name->tenant};
     const size_t count = name->tenant.len > 0 ? 3 : 2;
     for (size_t i = 0; i < count; i++) {
-        TRY(text_percent_encode(words[i], "", to));
+        TRY(text_percent_encode(fields[i], "", to));
         TRY(buf_append(to, bytes_of_str(i + 1 < count ? "%02" : "%01")));
     }
     return ERR_OK;

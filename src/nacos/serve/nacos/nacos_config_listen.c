@@ -118,10 +118,10 @@ static void on_key_changed(struct node_watch *watch, const struct apply_change *
 static void on_release_changed(struct node_watch *watch, const struct apply_change *change)
 {
     const struct nacos_config *config = CONTAINER_OF(watch, struct nacos_config, releases);
-    const struct shared_config_canary_change news = shared_config_news(change->more);
+    const struct shared_config_canary_change update = shared_config_news(change->more);
     MAP_FOREACH (node, &config->listeners) {
         struct config_listener *listener = CONTAINER_OF(node, struct config_listener, in_map);
-        if (news.addresses.len > 0 && shared_config_list_has(news.keys, listener->push.name)) {
+        if (update.addresses.len > 0 && shared_config_list_has(update.keys, listener->push.name)) {
             notify(listener, change->index);
         }
     }

@@ -18,7 +18,7 @@ enum {
 
 /* What the frontend derives from a document's content. */
 struct nacos_digest {
-    bool is_text;
+    bool is_text; /* clients decode UTF-8, and encode it again to compute the MD5 */
     char md5[NACOS_MD5_TEXT];
 };
 

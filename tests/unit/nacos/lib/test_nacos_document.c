@@ -53,7 +53,7 @@ static void the_md5_is_lower_case_hexadecimal(void **state)
     assert_string_equal(md5, "0cc175b9c0f1b6a831c399e269772661");
 }
 
-static void a_polled_entry_has_three_or_four_words(void **state)
+static void a_polled_entry_has_three_or_four_fields(void **state)
 {
     static const char *const malformed[] = {"", "\1", "a\2g\1", "a\2g\2m", "a\2g\2m\2t\2\1"};
     struct bytes list = BYTES_LITERAL("a\2g\2\1b\2h\2m\2t\1");
@@ -77,7 +77,7 @@ int main(void)
         cmocka_unit_test(a_key_has_the_project_and_one_spelling_of_the_namespace),
         cmocka_unit_test(flags_name_a_type_only_if_the_extension_does_not),
         cmocka_unit_test(the_md5_is_lower_case_hexadecimal),
-        cmocka_unit_test(a_polled_entry_has_three_or_four_words),
+        cmocka_unit_test(a_polled_entry_has_three_or_four_fields),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
