@@ -20,6 +20,10 @@ INTERFACE = "providers:org.Orders::"
 ON_FIRST = {"place": {"require": "node=n1"}}
 
 
+def canary_at(share: str) -> Json:
+    return dict(AT_ONCE, steps=[f"{share} for 1h"])
+
+
 def port_of(deployed: Json) -> int:
     return int(deployed["address"].rpartition(":")[2])
 
@@ -38,11 +42,11 @@ def registrations_follow_readiness_the_canary_and_the_stop() -> None:
         wait_push(watcher, stable)
         FLEET.wait_ready("cart", 2)
 
-        FLEET.deploy("cart", **file, rollout={**AT_ONCE, "steps": ["5% for 1h"]})
+        FLEET.deploy("cart", **file, rollout=canary_at("5%"))
         new = FLEET.wait_instance("cart", "the canary is ready", lambda it: it["release"] == 2 and it["state"] == "ready")
         register(canary, "cart", instance(port_of(new)), groupName="G")
         check(set(hosts(watcher, "cart", groupName="G")) == stable == set(hosts(watcher, "cart")), "the canary is listed at 5%")
-        FLEET.deploy("cart", **file, rollout={**AT_ONCE, "steps": ["34% for 1h"]})
+        FLEET.deploy("cart", **file, rollout=canary_at("34%"))
         new = FLEET.wait_instance("cart", "the next canary starts", lambda it: it["release"] == 3 and it["pid"])
         register(canary, "cart", instance(port_of(new)), groupName="G")
         wait_push(watcher, stable | {port_of(new)}, limit_s=30)

@@ -62,8 +62,8 @@ void discovery_write_cancel(struct discovery_pending_write *write);
 ERR_CHECKED enum err discovery_renew_lease(struct node_edge *edge,
                                            const struct registry_instance *instance);
 
-/* Removes the Nacos instance with this id if it still has this `holder`. A registration that another
- * node accepts meanwhile takes precedence. Otherwise like discovery_renew_lease. */
+/* Removes the Nacos instance with this id if it still has this `holder`. A registration that
+ * another node accepts meanwhile takes precedence. Otherwise like discovery_renew_lease. */
 ERR_CHECKED enum err discovery_release_lease(struct node_edge *edge, struct bytes id,
                                              uint64_t holder);
 

@@ -1,13 +1,8 @@
 /* Declares what the files of Nacos's service discovery share (ADR 0187).
  *
- *   nacos_naming.c         the handlers' table, names and permissions, the list of services
- *   nacos_naming_input.c   reads instances from requests
- *   nacos_naming_write.c   registrations, updates, heartbeats and deregistrations
- *   nacos_naming_held.c    keeps the instances of connections alive
- *   nacos_naming_render.c  writes instances as JSON
- *   nacos_naming_lists.c   caches the rendered lists, and follows their changes
- *   nacos_naming_read.c    queries, subscriptions and pushes over gRPC
- *   nacos_naming_udp.c     pushes to HTTP clients that have found a service empty */
+ *   registration --> discovery --> catalog --> cached list --> queries and pushes
+ *        |               ^
+ *        +--> held ------+ renewals while the connection lasts, and then a release */
 #ifndef NACOS_NACOS_NAMING_PRIV_H
 #define NACOS_NACOS_NAMING_PRIV_H
 

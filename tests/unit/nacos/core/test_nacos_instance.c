@@ -98,7 +98,7 @@ static struct registry_instance register_instance(struct fixture *f)
     return stored;
 }
 
-static void the_lease_depends_on_how_the_client_shows_life(void **state)
+static void the_lease_depends_on_the_kind_of_registration(void **state)
 {
     struct fixture *f = *state;
     struct registry_check probe;
@@ -153,7 +153,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(names_round_trip_and_do_not_collide),
-        cmocka_unit_test_setup_teardown(the_lease_depends_on_how_the_client_shows_life, set_up,
+        cmocka_unit_test_setup_teardown(the_lease_depends_on_the_kind_of_registration, set_up,
                                         tear_down),
         cmocka_unit_test_setup_teardown(
             the_exact_weight_is_kept_and_zero_takes_the_instance_out_of_service, set_up, tear_down),
