@@ -1,7 +1,7 @@
 /* Reads an untrusted zip archive that is in memory.
  *
- * The entries come from the central directory, because a writer that streams, such as Java's, leaves
- * the sizes out of the local headers. Names are returned as stored, and are never used as paths.
+ * The entries come from the central directory, because a writer that streams, such as Java's,
+ * leaves the sizes out of the local headers. Names are returned as stored, and are not checked.
  *
  * Source: PKWARE's APPNOTE.TXT 6.3.10, sections 4.3, 4.5.3 and 4.6.9. */
 #ifndef ARCHIVE_ZIP_READER_H
