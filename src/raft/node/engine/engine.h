@@ -334,7 +334,7 @@ uint32_t engine_peer_level(const struct engine *engine, raft_node_id node);
 uint32_t engine_reluctance(const struct engine *engine, raft_node_id node);
 void engine_peer_down(struct engine *engine, clk_ns now, raft_node_id node);
 /* Handles a complete frame from a peer. ERR_BAD_INPUT means that the peer is faulty and the
- * connection must be closed. */
+ * connection must be closed. ERR_CLOSED also closes it, because this node needs a new hello. */
 ERR_CHECKED enum err engine_receive(struct engine *engine, clk_ns now, clk_ms cluster_ms,
                                     raft_node_id from, struct bytes frame);
 

@@ -150,7 +150,7 @@ struct peers_env {
                    struct err_note *note);
     void (*down)(void *self, raft_node_id node);
     /* Called for each complete frame with a valid checksum. `body` is borrowed during the call.
-     * Returning ERR_BAD_INPUT closes the connection. */
+     * Returning an error closes the connection; ERR_CLOSED does so only to get a new hello. */
     enum err (*frame)(void *self, raft_node_id from, enum peers_channel channel, uint8_t kind,
                       struct bytes body);
     /* Called when a node requests to join. Respond with peers_answer_join within
