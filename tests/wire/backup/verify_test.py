@@ -79,6 +79,7 @@ def a_dump_is_loaded_beside_the_real_database_and_fails_with_its_own_error() -> 
     expect(verification_of(site, "pgdata")["detail"], 'role "reports" does not exist')
     wait_until("the failure is a problem", lambda: "backup_verification_failed" in problems(site), 60, 0.1)
     check(service_names(site) == ["db"] and not list(site.lib.glob("flotilla-services/*/volume-0")), "the scratch copy is left")
+    check("release_failed" not in site.flotilla("changes"), "the scratch copy's end is listed as a failed release")
     check(site.flotilla("exec db -- psql -Atc 'select n from orders'") == "42\n", "the real database has changed")
     site.flotilla("remove db --yes")
     wait_until("the database has stopped", lambda: not service_names(site), 60, 0.1)

@@ -4,6 +4,7 @@
 
 #include "clk/clk_now.h"
 #include "fleet/fleet.h"
+#include "manifest/manifest_scratch.h"
 #include "mem/mem.h"
 #include "text/text.h"
 
@@ -97,7 +98,9 @@ static enum err scan_releases(struct changes *c, struct table_txn *txn,
         if (number == known->ended + 1 &&
             (err != ERR_OK || fleet_phase_is_final(row.release.phase))) {
             known->ended = number;
-            if (records && row.release.phase != FLEET_RETIRED) {
+            /* The release of a scratch copy ends as failed even if its backup has passed. */
+            if (records && row.release.phase != FLEET_RETIRED &&
+                !manifest_is_scratch(row.release.manifest)) {
                 record_release_end(c, &row);
             }
         }

@@ -15,6 +15,7 @@
 #include "log/log.h"
 #include "loop/loop_delay.h"
 #include "machine/machine.h"
+#include "manifest/manifest_scratch.h"
 #include "member/member.h"
 #include "node/node_ext.h"
 #include "process/process.h"
@@ -243,7 +244,8 @@ static void log_release_or_job_event(const struct fleet_row *row)
         return;
     }
     const struct fleet_release *release = &row->release;
-    bool is_bad = release->phase == FLEET_FAILED || release->phase == FLEET_ROLLED_BACK;
+    bool is_bad = (release->phase == FLEET_FAILED || release->phase == FLEET_ROLLED_BACK) &&
+                  !manifest_is_scratch(release->manifest);
     log_event(is_bad ? LOG_RELEASE_FAILED : LOG_RELEASE,
               "service=%.*s release=%u phase=%s who=%.*s reason=%.*s", BYTES_PRINT(row->name),
               row->number, FLEET_PHASE_NAMES[release->phase], BYTES_PRINT(release->who),
