@@ -81,6 +81,11 @@ def an_environment_sees_only_its_own_instances() -> None:
         check(not hosts(staging, "Dubbo-Nacos-Test"), "Dubbo's probe")
         check(staging.request("ServiceQueryRequest", {"serviceName": "billing"})["errorCode"] == 403, "staging finds production's service")
         check(try_register(staging, "billing", instance(1))["errorCode"] == 403, "staging registers as production's service")
+        for name in "dev##DEFAULT_GROUP@@shop-staging-orders", f"shop-staging##public##DEFAULT_GROUP@@{INTERFACE}":
+            path = f"/v1/health/service/{name.replace('#', '%23')}"
+            wait_until("an operator finds staging", lambda: rig.ask(FLEET.nodes[0].http, "GET", path).json())
+            answer = rig.ask(FLEET.nodes[0].http, "GET", path, headers={"X-Consul-Token": projects[0][1]})
+            check(str(projects[1][0]) not in answer.text(), f"production finds {name} through Consul's API")
 
 
 def an_instance_stays_listed_while_its_own_node_is_down() -> None:

@@ -13,6 +13,33 @@ static bool needs_name_service(struct bytes needs, struct bytes service)
     return false;
 }
 
+/* Returns the position of the first `mark` in `text`, or text.len. */
+static size_t find_mark(struct bytes text, const char *mark)
+{
+    const uint8_t *found = text.len > 0 ? memmem(text.data, text.len, mark, strlen(mark)) : NULL;
+    return found != NULL ? (size_t)(found - text.data) : text.len;
+}
+
+/* Returns the deployed service that a name of the registry belongs to, or NULL. Nacos clients
+ * register [[PROJECT##]NAMESPACE##]GROUP@@NAME, and any service stands for such a PROJECT. */
+static const struct access_member *find_callee(const struct access_holder *who, struct bytes name)
+{
+    const struct access_members members = access_members_known_to(who);
+    const struct bytes qualifiers = bytes_of(name.data, find_mark(name, "@@"));
+    if (qualifiers.len == name.len) {
+        return access_find_member(members, name);
+    }
+    const struct bytes first = bytes_of(name.data, find_mark(qualifiers, "##"));
+    const struct bytes rest = bytes_from(qualifiers, min_u64(first.len + 2, qualifiers.len));
+    const bool has_project = find_mark(rest, "##") < rest.len;
+    for (size_t i = 0; has_project && i < members.count; i++) {
+        if (members.at[i].is_isolated && bytes_eq_nocase(members.at[i].project, first)) {
+            return &members.at[i];
+        }
+    }
+    return access_find_member(members, bytes_from(name, qualifiers.len + 2));
+}
+
 /* `callee` is NULL for a name that no deployed service has. A service of the caller's project hides
  * a separated service that has the same name. */
 static bool is_out_of_reach(const struct access_holder *who, const struct access_member *callee,
@@ -30,7 +57,7 @@ static bool includes_service_out_of_reach(const struct access_holder *who,
 {
     const struct access_members members = access_members_known_to(who);
     if (!wanted->is_prefix) {
-        return is_out_of_reach(who, access_find_member(members, wanted->name), wanted->level);
+        return is_out_of_reach(who, find_callee(who, wanted->name), wanted->level);
     }
     bool found = access_is_isolated(who);
     for (size_t i = 0; i < members.count && !found; i++) {
@@ -65,8 +92,7 @@ bool access_isolation_denies(const struct access_holder *who, const struct acces
 bool access_isolation_denies_call(const struct access_holder *who, struct bytes service)
 {
     return who != NULL && who->service.len > 0 &&
-           is_out_of_reach(who, access_find_member(access_members_known_to(who), service),
-                           ACCESS_READ);
+           is_out_of_reach(who, find_callee(who, service), ACCESS_READ);
 }
 
 bool access_isolation_hides_configuration(const struct access_holder *who,
