@@ -60,6 +60,15 @@ def a_deployer_cannot_pass_on_documents_that_it_cannot_read() -> None:
         check(answer.status == status and "registry:nacos" in answer.text(), answer.text())
 
 
+def ending_the_isolation_needs_the_permission_on_the_shared_documents() -> None:
+    deploy("leaving", project="leaving", isolated=True)
+    site.ask(site.admin_token, "PUT", "/v1/acl/policy", {"Name": "deployer", "Rules": 'fleet = "write"'})
+    token = site.ask(site.admin_token, "PUT", "/v1/acl/token", {"Policies": [{"Name": "deployer"}]}).json()["SecretID"]
+    for isolated, status in (True, 200), (False, 403):
+        answer = site.ask(token, "POST", "/v1/fleet/deploy?dry-run", {"name": "leaving", "project": "leaving", "isolated": isolated, **CLIENT})
+        check(answer.status == status and "registry:nacos" in answer.text(), answer.text())
+
+
 def a_node_without_the_listener_says_what_to_set() -> None:
     with SecuredNode(PROGRAM) as other:
         output = other.deploy("orders", CLIENT, code=1)
@@ -67,7 +76,8 @@ def a_node_without_the_listener_says_what_to_set() -> None:
 
 
 CASES = [the_variables_log_each_client_in, another_server_gets_no_token, a_service_reads_only_the_documents_of_its_project,
-         a_deployer_cannot_pass_on_documents_that_it_cannot_read, a_node_without_the_listener_says_what_to_set]
+         a_deployer_cannot_pass_on_documents_that_it_cannot_read, ending_the_isolation_needs_the_permission_on_the_shared_documents,
+         a_node_without_the_listener_says_what_to_set]
 
 if __name__ == "__main__":
     site = SecuredNode(PROGRAM, "zookeeper")

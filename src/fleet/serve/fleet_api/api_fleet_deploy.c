@@ -348,6 +348,13 @@ struct forbidden_need_search {
     struct bytes found;
 };
 
+/* What registry:nacos grants depends on the project's isolation. */
+static bool grants_the_same(struct bytes entry, const struct manifest *a, const struct manifest *b)
+{
+    return !bytes_eq(entry, ACCESS_NEED_NACOS) ||
+           (a->isolated == b->isolated && (!a->isolated || bytes_eq(a->project, b->project)));
+}
+
 /* Finds an entry of `needs` that the caller may not grant, and that the newest release lacks. */
 static enum err find_forbidden_need(void *context, struct table_txn *txn)
 {
@@ -361,7 +368,8 @@ static enum err find_forbidden_need(void *context, struct table_txn *txn)
     for (uint32_t i = 0; i < m->needs.count && search->found.len == 0; i++) {
         bool is_allowed = false;
         for (uint32_t k = 0; k < count && !is_allowed; k++) {
-            is_allowed = bytes_eq(before.needs.at[k].name, m->needs.at[i].name);
+            is_allowed = bytes_eq(before.needs.at[k].name, m->needs.at[i].name) &&
+                         grants_the_same(m->needs.at[i].name, &before, m);
         }
         if (!is_allowed && !may_grant_need(&search->deploy->job.ask, m, m->needs.at[i].name)) {
             search->found = m->needs.at[i].name;
