@@ -70,6 +70,14 @@ def an_instance_outlives_a_connection_if_another_has_registered_it() -> None:
         wait_until("the remaining connection restores its instance", lambda: set(hosts(watcher, "moved")) == {1})
 
 
+def a_process_does_not_deregister_its_successor() -> None:
+    with Client(PORT) as old, Client(PORT) as new:
+        for client in old, new:
+            register(client, "restarted", instance(1))
+        deregister(old, "restarted", instance(1))
+        check(hosts(new, "restarted"), "the new process's instance was removed")
+
+
 def names_groups_namespaces_and_clusters_stay_apart() -> None:
     names = [("", "", "Pay"), ("", "", "pay"), ("", "g", "pay"), ("dev", "", "pay"), ("dev", "g", "pay"), ("", "", "g@@pay"),
              ("", "", "providers:a.b.C:1.0:g"), ("", "组", "支付/x")]
@@ -108,17 +116,19 @@ def bad_input_names_its_cause_and_changes_nothing() -> None:
 def a_list_that_clients_cannot_receive_is_an_error() -> None:
     most, count = limits.value("NACOS_LIST_MAX"), 80
 
-    def resize_last(size: int) -> None:
-        http_ok(PORT, "POST", "instance", serviceName="huge", ip="127.0.0.1", port=count, metadata=f"k={'x' * size}")
+    def resize(port: int, size: int) -> None:
+        """The long timeouts keep the instances healthy, and so the list's size constant, on a slow machine."""
+        http_ok(PORT, "POST", "instance", serviceName="huge", ip="127.0.0.1", port=port,
+                metadata=f"preserved.heart.beat.timeout=600000,preserved.ip.delete.timeout=600000,k={'x' * size}")
 
     with Client(PORT) as client:
         for port in range(1, count):
-            http_ok(PORT, "POST", "instance", serviceName="huge", ip="127.0.0.1", port=port, metadata=f"k={'x' * 125000}")
-        resize_last(0)
+            resize(port, 125000)
+        resize(count, 0)
         free = most - len(json.dumps(http_list("huge")["hosts"], separators=(",", ":")))
-        resize_last(free)
+        resize(count, free)
         check(len(hosts(client, "huge")) == count, "the largest list is incomplete")
-        resize_last(free + 1)
+        resize(count, free + 1)
         expect_error(client.request("ServiceQueryRequest", {"serviceName": "huge"}), 500, str(most))
     for port in range(1, count + 1):
         http_ok(PORT, "DELETE", "instance", serviceName="huge", ip="127.0.0.1", port=port)
@@ -140,6 +150,15 @@ def an_http_instance_lives_by_its_heartbeats() -> None:
         check(http_ok(PORT, "GET", "service/list", groupName="G", pageNo=1, pageSize=9).json() == {"count": 1, "doms": ["beats"]}, "services")
         wait_until("it is removed", lambda: not http_list("beats", groupName="G")["hosts"], 15)
     check(http_ok(PORT, "GET", "operator/metrics").json()["status"] == "UP", "the status")
+
+
+def the_parameters_complete_a_heartbeat() -> None:
+    address = {"serviceName": "partial", "ip": "127.0.0.1", "port": 1, "clusterName": "east"}
+    http_ok(PORT, "POST", "instance", **address)
+    for beat in {"ip": "127.0.0.1", "port": 1}, {"cluster": ""}:
+        http_ok(PORT, "PUT", "instance/beat", **address, beat=json.dumps(beat))
+    check([one["clusterName"] for one in http_list("partial")["hosts"]] == ["east"], "a heartbeat has added an instance")
+    http_ok(PORT, "DELETE", "instance", **address)
 
 
 def an_http_client_that_found_nothing_gets_a_datagram() -> None:
@@ -165,6 +184,21 @@ def an_operators_update_outlasts_registrations() -> None:
         check(not hosts(client, "tuned") and not in_consul("tuned") and not one["enabled"] and one["metadata"]["b"] == "3", str(one))
         check("enabled=false" in http(PORT, "DELETE", "/v1/ns/instance", address).text(), "a held instance was deleted")
     wait_until("it ends with its connection", lambda: http(PORT, "GET", "/v1/ns/instance", address).status == 404, 5)
+
+
+def an_operators_update_outlasts_a_reconnection_but_not_a_deregistration() -> None:
+    with Client(PORT) as watcher, Client(PORT) as again:
+        subscribe(watcher, "blip")
+        with Client(PORT) as lost:
+            register(lost, "blip", instance(1, enabled=False))
+            http_ok(PORT, "PUT", "instance", serviceName="blip", ip="127.0.0.1", port=1, enabled="true")
+            wait_push(watcher, {1})
+        check(wait_push(watcher, set(), limit_s=5)["hosts"] == [] and not in_consul("blip"), "it has outlived its connection")
+        register(again, "blip", instance(1, enabled=False))
+        check(hosts(watcher, "blip"), "the update was lost")
+        deregister(again, "blip", instance(1))
+        register(again, "blip", instance(1, enabled=False))
+        check(not hosts(watcher, "blip"), "a new instance has inherited the update")
 
 
 def a_persistent_instance_stays_and_is_probed() -> None:
@@ -258,6 +292,8 @@ if __name__ == "__main__":
     CASES = [an_instance_is_listed_and_pushed_until_its_connection_ends, a_registration_replaces_the_connections_previous_one_without_a_gap,
              an_instance_outlives_a_connection_if_another_has_registered_it, names_groups_namespaces_and_clusters_stay_apart,
              bad_input_names_its_cause_and_changes_nothing, a_list_that_clients_cannot_receive_is_an_error,
+             a_process_does_not_deregister_its_successor, the_parameters_complete_a_heartbeat,
+             an_operators_update_outlasts_a_reconnection_but_not_a_deregistration,
              an_http_instance_lives_by_its_heartbeats, an_http_client_that_found_nothing_gets_a_datagram,
              an_operators_update_outlasts_registrations, a_persistent_instance_stays_and_is_probed,
              all_protocols_find_each_other_and_list_a_process_once, the_gateway_follows_weights_and_skips_disabled_instances,

@@ -440,11 +440,20 @@ enum err discovery_release_lease(struct node_edge *edge, struct bytes id, uint64
     return send_lease_message(edge, &record_key, 0);
 }
 
+/* An instance with a grace period gets a lease that expires at once, and that is too short for an
+ * earlier renewal to revive it (rule 5 in ap_store.h). */
 static void release_held_record(struct discovery *d, struct bytes key, uint64_t holder)
 {
     struct ap_store *map = gossip_ap_store(d->gossip);
-    if (instance_of_record(ap_store_get(map, key)).holder == holder) {
-        ap_store_remove_keeping_stamp(map, gossip_read_clocks(d->gossip), key);
+    const struct ap_clock_readings now = gossip_read_clocks(d->gossip);
+    const struct soft_record *record = ap_store_get(map, key);
+    const struct registry_instance instance = instance_of_record(record);
+    if (record == NULL || instance.holder != holder) {
+        return;
+    }
+    const struct ap_write_request expiring = {.key = key, .value = record->value, .lease_ms = 1};
+    if (instance.grace_ms == 0 || ap_store_put_keeping_stamp(map, now, &expiring) != ERR_OK) {
+        ap_store_remove_keeping_stamp(map, now, key);
     }
 }
 

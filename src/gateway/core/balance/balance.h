@@ -68,7 +68,7 @@ extern const struct balance_cfg BALANCE_CFG_DEFAULT;
 /* The balancer's state for one endpoint, embedded in the caller's own endpoint struct. */
 struct balance_node {
     uint32_t in_flight; /* requests in flight; maintained by the caller */
-    uint32_t weight;    /* 1..65535 */
+    uint32_t weight;    /* at least 1 */
     clk_ns latency;     /* peak-EWMA latency at the time `measured`; 0 if unknown */
     clk_ns measured;
     clk_ns since; /* when the endpoint began to take requests; used for slow start */

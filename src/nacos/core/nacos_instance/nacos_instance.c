@@ -165,7 +165,11 @@ uint64_t nacos_instance_heartbeat_interval_ms(struct registry_list meta)
 static void choose_lease(const struct nacos_instance *instance, struct registry_instance *stored)
 {
     if (instance->holder != 0) {
+        /* The record keeps an operator's values while the client reconnects. */
+        const bool is_updated = instance->has_operator_weight || instance->has_operator_enabled ||
+                                instance->operator_meta.count > 0;
         stored->lease_ms = NACOS_HELD_LEASE_MS;
+        stored->grace_ms = is_updated ? DELETED_AFTER_MS : 0;
     } else if (instance->is_ephemeral) {
         const uint64_t deleted_ms =
             read_duration_ms(stored->meta, "preserved.ip.delete.timeout", DELETED_AFTER_MS);

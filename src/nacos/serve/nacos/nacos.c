@@ -103,19 +103,15 @@ enum err nacos_start(struct node *node, const struct nacos_cfg *cfg, struct tls_
     return ERR_OK;
 }
 
-static void on_naming_closed(struct nacos *nacos)
-{
-    struct nacos_server *server = CONTAINER_OF(nacos, struct nacos_server, nacos);
-    buf_done(&nacos->json);
-    buf_done(&nacos->message);
-    server->on_stopped(server->stopped_self);
-}
-
 static void on_web_closed(struct web *web)
 {
     struct nacos *nacos = CONTAINER_OF(web, struct nacos, web);
+    struct nacos_server *server = CONTAINER_OF(nacos, struct nacos_server, nacos);
     nacos_config_close(nacos->config);
-    nacos_naming_close(nacos->naming, on_naming_closed);
+    nacos_naming_close(nacos->naming);
+    buf_done(&nacos->json);
+    buf_done(&nacos->message);
+    server->on_stopped(server->stopped_self);
 }
 
 static void close_frontend(void *self)

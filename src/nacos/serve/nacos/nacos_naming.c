@@ -276,12 +276,10 @@ void nacos_naming_connection_closed(struct nacos_connection *connection,
     connection->naming = NULL;
 }
 
-void nacos_naming_close(struct nacos_naming *naming, void (*on_closed)(struct nacos *nacos))
+void nacos_naming_close(struct nacos_naming *naming)
 {
-    struct nacos *nacos = naming->nacos;
-    loop_timer_cancel(nacos->web.loop, &naming->repeat_timer);
+    loop_timer_cancel(naming->nacos->web.loop, &naming->repeat_timer);
     nacos_held_close(naming);
     nacos_lists_close(naming);
     mem_free(naming);
-    on_closed(nacos);
 }

@@ -91,14 +91,23 @@ struct lease_step {
     struct nacos_naming *naming;
     bool releases;
     size_t budget;
-    struct bytes id; /* of the instance to renew */
+    struct bytes id; /* these two describe the instance to renew */
+    uint64_t holder;
 };
 
+/* Returns ERR_NOT_FOUND if the instance is missing, or if another connection has released it. */
 static enum err renew_instance(void *context, struct table_txn *txn)
 {
     const struct lease_step *step = context;
     struct registry_instance stored;
+    struct catalog_where where;
     TRY(registry_instance_on(txn, CATALOG_NACOS_NODE, step->id, &stored));
+    if (stored.holder != step->holder) {
+        TRY(catalog_where_get(txn, CATALOG_NACOS_NODE, step->id, &where));
+        if (where.lease != CATALOG_LEASE_ACTIVE) {
+            return ERR_NOT_FOUND;
+        }
+    }
     return stored.lease_ms > 0 ? discovery_renew_lease(step->naming->nacos->web.edge, &stored)
                                : ERR_OK;
 }
@@ -114,6 +123,7 @@ static enum err process_command(struct lease_step *step, const struct nacos_held
         return discovery_release_lease(edge, subject.instance_id, held->holder);
     }
     step->id = subject.instance_id;
+    step->holder = held->holder;
     const enum err err = node_peek(edge, CATALOG_GROUP, renew_instance, step);
     if (err != ERR_NOT_FOUND) {
         return err;
@@ -230,16 +240,28 @@ static void stop_renewing(struct nacos_naming *naming, struct nacos_naming_clien
     metric_gauge_set(&naming->nacos->stats.instances, (int64_t)naming->held_instances);
 }
 
-struct nacos_held *nacos_held_take(struct nacos_naming *naming, struct nacos_naming_client *client,
-                                   struct bytes service)
+static struct nacos_held *find_held(const struct nacos_naming *naming,
+                                    const struct nacos_naming_client *client, struct bytes service)
 {
     struct map_node *node =
         map_find(&client->held, hash_bytes(naming->seed, service), held_has_service, &service);
-    if (node == NULL) {
-        return NULL;
+    return node != NULL ? CONTAINER_OF(node, struct nacos_held, by_service) : NULL;
+}
+
+uint64_t nacos_held_holder(const struct nacos_naming *naming,
+                           const struct nacos_naming_client *client, struct bytes service)
+{
+    const struct nacos_held *held = find_held(naming, client, service);
+    return held != NULL ? held->holder : 0;
+}
+
+struct nacos_held *nacos_held_take(struct nacos_naming *naming, struct nacos_naming_client *client,
+                                   struct bytes service)
+{
+    struct nacos_held *held = find_held(naming, client, service);
+    if (held != NULL) {
+        stop_renewing(naming, client, held);
     }
-    struct nacos_held *held = CONTAINER_OF(node, struct nacos_held, by_service);
-    stop_renewing(naming, client, held);
     return held;
 }
 

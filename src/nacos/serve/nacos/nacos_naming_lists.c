@@ -28,7 +28,8 @@ static bool has_subscribers(const struct nacos_list *list)
 
 /* ---- rendering ------------------------------------------------------------------------------- */
 
-/* Returns ERR_FULL if the list exceeds NACOS_LIST_MAX. */
+/* Returns ERR_FULL if the list exceeds NACOS_LIST_MAX, and ERR_NO_SPACE if it has grown and the
+ * node has no memory left for lists. */
 static enum err render_if_stale(void *context, struct table_txn *txn)
 {
     struct nacos_list *list = context;
@@ -39,6 +40,10 @@ static enum err render_if_stale(void *context, struct table_txn *txn)
     }
     list_remove(&list->stale_link);
     TRY(nacos_render_hosts(txn, &hosts, &text));
+    if (text.len > list->hosts_len &&
+        list->naming->list_bytes + (text.len - list->hosts_len) > NACOS_NAMING_BYTES_MAX) {
+        return ERR_NO_SPACE;
+    }
     list->is_stale = false;
     if (bytes_eq(buf_bytes(&text), bytes_of(list->hosts, list->hosts_len))) {
         return ERR_OK;
@@ -69,7 +74,10 @@ static enum err render_stale_lists(void *context, struct table_txn *txn)
             CONTAINER_OF(naming->stale_lists.next, struct nacos_list, stale_link);
         const enum err err = render_if_stale(list, txn);
         if (err != ERR_OK) {
-            nacos_naming_log_failure(naming, list->service, err == ERR_FULL ? ERR_TOO_LARGE : err);
+            nacos_naming_log_failure(naming, list->service,
+                                     err == ERR_FULL       ? ERR_TOO_LARGE
+                                     : err == ERR_NO_SPACE ? ERR_FULL
+                                                           : err);
         }
     }
     return ERR_OK;
@@ -267,14 +275,15 @@ struct nacos_list *nacos_list_read(struct nacos_call *call, const struct nacos_t
     if (list == NULL) {
         list = add_list(naming, buf_bytes(&key));
     }
-    if (list == NULL) {
-        nacos_fail(call, NACOS_OVER_THRESHOLD, "this node serves too many lists of instances");
-        return NULL;
+    enum err err = ERR_NO_SPACE;
+    if (list != NULL) {
+        record_read(list);
+        /* Opening the snapshot delivers the changes that it contains. */
+        err = node_peek(call->nacos->web.edge, CATALOG_GROUP, render_if_stale, list);
     }
-    record_read(list);
-    /* Opening the snapshot delivers the changes that it contains. */
-    const enum err err = node_peek(call->nacos->web.edge, CATALOG_GROUP, render_if_stale, list);
-    if (err == ERR_FULL) {
+    if (err == ERR_NO_SPACE) {
+        nacos_fail(call, NACOS_OVER_THRESHOLD, "this node serves too many lists of instances");
+    } else if (err == ERR_FULL) {
         nacos_fail(call, NACOS_SERVER_ERROR,
                    "the service's instances exceed %d bytes, the most that Nacos clients accept",
                    NACOS_LIST_MAX);

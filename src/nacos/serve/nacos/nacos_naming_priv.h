@@ -105,6 +105,9 @@ struct nacos_held;
  * for the service. */
 void nacos_held_add(struct nacos_naming *naming, struct nacos_naming_client *client,
                     struct bytes service, struct bytes commands, uint64_t holder);
+/* Returns the holder of what the client has registered for the service, or 0. */
+uint64_t nacos_held_holder(const struct nacos_naming *naming,
+                           const struct nacos_naming_client *client, struct bytes service);
 /* Stops renewing what the client holds for the service. Returns NULL if it holds nothing; otherwise
  * pass the result to nacos_held_release. */
 struct nacos_held *nacos_held_take(struct nacos_naming *naming, struct nacos_naming_client *client,

@@ -34,6 +34,9 @@ static enum err describe_host(struct table_txn *txn, struct bytes service,
     if (status != REGISTRY_PASSING) {
         TRY(catalog_state_of(txn, instance, &state));
     }
+    if (state.kept && instance->holder != 0) {
+        return ERR_NOT_FOUND; /* its connection has ended, and only an operator's values remain */
+    }
     if (is_native && instance->said == REGISTRY_OUT_OF_SERVICE) {
         /* Clients skip such an instance by its weight or by `enabled`. */
         host.is_healthy = !state.fails && !state.kept && (host.is_healthy || !host.is_ephemeral);

@@ -268,6 +268,20 @@ static enum err plan_batch(void *context, struct table_txn *txn)
     return ERR_OK;
 }
 
+/* True if the caller's connection has registered for the service, but `stored` is the registration
+ * of another client, such as the process that has taken over the caller's address. */
+static bool is_of_another_client(const struct write_plan *plan,
+                                 const struct registry_instance *stored)
+{
+    const struct nacos_call *call = plan->call;
+    if (!call->is_grpc || !plan->instance.is_ephemeral) {
+        return false;
+    }
+    const uint64_t own =
+        nacos_held_holder(call->nacos->naming, nacos_naming_client_of(call), plan->target.service);
+    return own != 0 && own != stored->holder;
+}
+
 static enum err plan_deregistration(void *context, struct table_txn *txn)
 {
     struct write_plan *plan = context;
@@ -279,6 +293,9 @@ static enum err plan_deregistration(void *context, struct table_txn *txn)
     TRY(err_ignore(err, ERR_NOT_FOUND));
     /* A persistent instance may be in a log entry that this node has not applied yet. */
     if (err == ERR_NOT_FOUND && (plan->instance.is_ephemeral || id.len == 0)) {
+        return ERR_OK;
+    }
+    if (err == ERR_OK && is_of_another_client(plan, &stored)) {
         return ERR_OK;
     }
     if (err == ERR_OK && stored.holder != 0 && !plan->call->is_grpc) {
@@ -438,6 +455,21 @@ void nacos_handle_http_deregister(struct nacos_call *call)
     handle_http_instance(call, plan_deregistration);
 }
 
+/* Takes the parts of the instance's identity that `beat` lacks from the call's parameters. */
+static void complete_heartbeat(const struct nacos_call *call, json_t *beat)
+{
+    static const char *const NAMES[][2] = {
+        {"ip", "ip"}, {"port", "port"}, {"cluster", "clusterName"}};
+    for (size_t i = 0; i < COUNT_OF(NAMES) && json_is_object(beat); i++) {
+        const json_t *field = json_object_get(beat, NAMES[i][0]);
+        const struct bytes param = nacos_param(call, NAMES[i][1]);
+        if (param.len > 0 && !json_is_number(field) && json_in_text(field).len == 0) {
+            json_t *value = json_stringn_nocheck((const char *)param.data, param.len);
+            check_allocated(json_object_set_new(beat, NAMES[i][0], value) == 0);
+        }
+    }
+}
+
 /* The Go and Node.js clients never register again, and rely on a heartbeat that describes its
  * instance to do so. */
 void nacos_handle_http_heartbeat(struct nacos_call *call)
@@ -458,6 +490,7 @@ void nacos_handle_http_heartbeat(struct nacos_call *call)
         nacos_fail(call, NACOS_INVALID_PARAM, "beat is not valid JSON: %s", plan.note.text);
         return;
     }
+    complete_heartbeat(call, beat);
     if (nacos_target_read(call, ACCESS_WRITE, json_in_text(json_object_get(beat, "serviceName")),
                           &plan.target)) {
         run_plan(&plan, nacos_input_json(beat, &meta, &plan.instance, &plan.note), plan_heartbeat,

@@ -128,6 +128,9 @@ struct bytes nacos_param(const struct nacos_call *call, const char *name);
  * result is valid until the call has ended. */
 struct bytes nacos_header(const struct nacos_call *call, const char *name);
 
+/* Logs, at a limited rate, that the call or a part of it is not supported. */
+void nacos_warn_unsupported(const struct nacos_call *call, struct bytes request);
+
 /* Each of the following functions, except nacos_response_begin, ends the call. */
 
 /* Starts a successful JSON response and opens its top-level object. On gRPC, the object already has
@@ -217,9 +220,8 @@ struct nacos_naming *nacos_naming_open(struct nacos *nacos);
 void nacos_naming_connection_closed(struct nacos_connection *connection,
                                     enum nacos_close_cause cause);
 /* Called in an orderly stop or an upgrade, after all calls and connections have ended, while the
- * node and the discovery controller still run. Frees `naming`, and then calls `on_closed`, now or
- * within about a second. */
-void nacos_naming_close(struct nacos_naming *naming, void (*on_closed)(struct nacos *nacos));
+ * node and the discovery controller still run. Frees `naming`. */
+void nacos_naming_close(struct nacos_naming *naming);
 
 /* ---- configuration (nacos_config*.c) --------------------------------------------------------- */
 
