@@ -168,7 +168,7 @@ def changes_by_the_cli_are_pushed_and_recorded() -> None:
         flotilla("config", "rollback", key)
         check(next_change(client, "app")["content"] == "good", "the deletion was not rolled back")
     ways = [row["by"] for row in json.loads(flotilla("config", "history", key, "--json"))]
-    check(ways == ["rollback", "consul", "rollback", "consul", "nacos"], ways)
+    check(ways == ["rollback", "kv", "rollback", "kv", "nacos"], ways)
     wait_until("the change is listed", lambda: "app-dev.yml" in flotilla("changes"), pause_s=0.2)
 
 
@@ -197,6 +197,15 @@ def a_bad_item_is_reported_once_and_costs_only_itself() -> None:
         check(query(client, "empty")["content"] == "", "an empty value")
         A.put(FOLDER + "good", "1")
         check(next_change(client, "good")["content"] == "1", "the good item")
+
+
+def labels_and_a_malformed_batch_are_not_ignored_silently() -> None:
+    with Client(A.nacos) as client:
+        labels = {"appName": None, "desc": "Pools", "config_tags": "db"}
+        wait_until("the warning", lambda: publish(client, "labelled", "x", additionMap=labels)["success"] and
+                   f"not stored: desc, config_tags of {FOLDER}labelled" in A.log())
+        is_error(client.request("ConfigBatchListenRequest", {"configListenContexts": name("labelled")}), 400, "array")
+        client.call("ConfigRemoveRequest", name("labelled"))
 
 
 def a_connection_has_a_limit_of_listeners() -> None:
@@ -235,7 +244,7 @@ def a_backup_has_the_documents_and_their_history() -> None:
         check(next_change(client, "saved")["content"] == "2", "the restore")
     flotilla("kv", "delete", "--recurse", "shop/")
     ways = [row["by"] for row in json.loads(flotilla("config", "history", "shop/", "--json"))]
-    check(ways == ["consul", "nacos", "nacos"], ways)
+    check(ways == ["kv", "nacos", "nacos"], ways)
 
 
 def a_node_that_lags_misses_no_change_and_serves_no_old_one() -> None:
@@ -294,6 +303,7 @@ CASES = [
     changes_by_the_cli_are_pushed_and_recorded,
     a_release_reaches_only_the_labelled_instances,
     a_bad_item_is_reported_once_and_costs_only_itself,
+    labels_and_a_malformed_batch_are_not_ignored_silently,
     a_connection_has_a_limit_of_listeners,
     http_clients_publish_poll_and_search,
     a_backup_has_the_documents_and_their_history,

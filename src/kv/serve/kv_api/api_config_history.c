@@ -75,7 +75,11 @@ static void write_history_version_json(struct json_out *out,
     json_out_field_u64(out, "version", events->version);
     json_out_field_str(out, "time", time);
     json_out_field_bytes(out, "who", events->who);
-    json_out_field_str(out, "by", ways[events->origin]);
+    /* The CLI, the console and the import write documents through Consul's KV API. */
+    const bool is_document = shared_config_document_root_len(events->key) > 0;
+    json_out_field_str(
+        out, "by",
+        is_document && events->origin == SHARED_CONFIG_BY_CONSUL ? "kv" : ways[events->origin]);
     json_out_field_u64(out, "count", count);
     json_out_field_array(out, "changes");
     for (size_t i = 0; i < count && i < KEYS_SHOWN; i++) {

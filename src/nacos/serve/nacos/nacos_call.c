@@ -64,6 +64,17 @@ bool nacos_may_warn(struct nacos *nacos)
     return true;
 }
 
+void nacos_warn_unsupported(const struct nacos_call *call, struct bytes request)
+{
+    if (nacos_may_warn(call->nacos)) {
+        char client[NET_ADDR_TEXT_MAX];
+        const struct net_addr peer = http_request_peer(call->ask.http);
+        const struct log_field fields[] = {
+            {"request", request}, {"client", bytes_of_str(net_addr_format(&peer, client))}};
+        log_event_fields(LOG_NACOS_REQUEST_UNSUPPORTED, fields, COUNT_OF(fields));
+    }
+}
+
 /* ---- responses ------------------------------------------------------------------------------- */
 
 struct bytes nacos_wrap_message(struct nacos *nacos, const char *type, struct bytes body)
@@ -202,13 +213,7 @@ static void reject_unsupported(struct nacos_call *call, struct bytes name)
             cause = LEFT_OUT[i].cause;
         }
     }
-    if (nacos_may_warn(call->nacos)) {
-        char client[NET_ADDR_TEXT_MAX];
-        const struct net_addr peer = http_request_peer(call->ask.http);
-        const struct log_field fields[] = {
-            {"request", name}, {"client", bytes_of_str(net_addr_format(&peer, client))}};
-        log_event_fields(LOG_NACOS_REQUEST_UNSUPPORTED, fields, COUNT_OF(fields));
-    }
+    nacos_warn_unsupported(call, name);
     nacos_fail(call, call->is_grpc ? NACOS_NO_HANDLER : NACOS_NOT_IMPLEMENTED, "%.*s: %s",
                BYTES_PRINT(name), cause);
 }

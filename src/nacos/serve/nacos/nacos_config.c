@@ -300,6 +300,22 @@ static bool reject_content(struct nacos_call *call, struct bytes content)
     return true;
 }
 
+/* These are labels for Nacos's console. A client must not fail because of them. */
+static void warn_of_labels(const struct nacos_call *call, struct bytes key)
+{
+    static const char *const LABELS[] = {"appName", "desc", "config_tags"};
+    BUF_LOCAL(text, 2 * (size_t)KV_KEY_MAX);
+    for (size_t i = 0; i < COUNT_OF(LABELS); i++) {
+        if (get_option(call, LABELS[i]).len > 0) {
+            CHECK_OK(buf_printf(&text, "%s%s", text.len > 0 ? ", " : "not stored: ", LABELS[i]));
+        }
+    }
+    if (text.len > 0) {
+        CHECK_OK(buf_printf(&text, " of %.*s", BYTES_PRINT(key)));
+        nacos_warn_unsupported(call, buf_bytes(&text));
+    }
+}
+
 static void publish_document(struct nacos_call *call)
 {
     struct nacos_wanted wanted;
@@ -307,6 +323,7 @@ static void publish_document(struct nacos_call *call)
     if (!admit_document(call, ACCESS_WRITE, &wanted) || reject_content(call, content)) {
         return;
     }
+    warn_of_labels(call, wanted.key);
     struct shared_config_key_write item = {wanted.key, .value = {.exists = true, .data = content}};
     const struct bytes type = get_option(call, "type");
     /* Like Nacos, accept any type. One that Nacos does not know leaves the type as it is. */

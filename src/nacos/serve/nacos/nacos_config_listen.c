@@ -375,6 +375,10 @@ void nacos_config_listen(struct nacos_call *call)
 {
     const json_t *contexts = json_object_get(call->json, "configListenContexts");
     const bool listens = !json_is_false(json_object_get(call->json, "listen"));
+    if (contexts != NULL && !json_is_array(contexts) && !json_is_null(contexts)) {
+        nacos_fail(call, NACOS_INVALID_PARAM, "configListenContexts must be an array");
+        return;
+    }
     const size_t count = min_u64(json_array_size(contexts), NACOS_CLIENT_LISTENERS_MAX);
     struct listen_batch *batch = web_op_new(call->ask.frontend, call->ask.http,
                                             sizeof(*batch) + count * sizeof(batch->items[0]));
