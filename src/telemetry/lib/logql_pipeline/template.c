@@ -124,6 +124,20 @@ static struct template_node *new_template_node(struct template_parser *source,
     return term;
 }
 
+/* Like text_decode_go_escape, but reads half of a UTF-16 surrogate pair as U+FFFD. Released
+ * versions accepted such an escape, so stored rules may have one. */
+static size_t decode_template_escape(struct bytes rest, struct buf *to)
+{
+    const size_t len = text_decode_go_escape(rest, to);
+    const size_t at = bytes_has_prefix(rest, BYTES_LITERAL("U0000")) ? 5 : 1;
+    bool is_surrogate = len == 0 && rest.len >= at + 4 && (at == 5 || rest.data[0] == 'u');
+    /* These are the only code points of four digits that the decoder rejects. */
+    for (size_t i = at; is_surrogate && i < at + 4; i++) {
+        is_surrogate = text_hex_digit(rest.data[i]) >= 0;
+    }
+    return is_surrogate && text_append_utf8(0xfffd, to) == ERR_OK ? at + 4 : len;
+}
+
 static struct bytes read_template_string(struct template_parser *source)
 {
     uint8_t quote = source->rest.data[0];
@@ -140,7 +154,7 @@ static struct bytes read_template_string(struct template_parser *source)
         source->rest = bytes_from(source->rest, 1);
         is_closed = c == quote;
         if (c == '\\' && quote == '"') {
-            const size_t len = text_decode_go_escape(source->rest, &text);
+            const size_t len = decode_template_escape(source->rest, &text);
             source->rest = bytes_from(source->rest, len);
             if (len == 0) {
                 template_fail_expected(source, "an escape");

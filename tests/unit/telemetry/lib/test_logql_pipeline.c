@@ -315,6 +315,7 @@ static void templates_behave_as_in_go(void **state)
         {FORMAT("{{if .a}}x{{else}}{{if .a}}y{{end}}z{{end}}."), "", "z."},
         {FORMAT("{{with .a}}{{.}}{{$.b}}{{end}}{{with .c}}x{{else}}y{{end}}"), "a=1 b=2", "12y"},
         {FORMAT("{{$v := .a}}{{if true}}{{$v = add $v 1}}{{$v := 7}}{{end}}{{$v}}"), "a=1", "2"},
+        {FORMAT("{{\"\\u00e4\\ud83d\\U0000DE00.\"}}"), "", "ä\xef\xbf\xbd\xef\xbf\xbd."},
         {FORMAT("{{.a | upper}} {{lower .a}} {{title .a}}"), "a=\"äb Cд\"", "ÄB CД äb cд Äb Cд"},
         {FORMAT("{{trim .a}}|{{trimAll \" x\" .a}}|{{TrimLeft .a \" \"}}"), "a=\" xax \"", "xax|a|xax "},
         {FORMAT("{{trimPrefix \"a\" .a}} {{trimSuffix \"a\" .a}} {{TrimSuffix .a \"x\"}}"), "a=aba", "ba ab aba"},
@@ -425,7 +426,7 @@ static void what_is_wrong_is_refused_by_name(void **state)
         {FORMAT("{{.a"), "}}"}, {FORMAT("{{if .a}}"), "{{end}}"}, {FORMAT("{{end}}"), "matching if"},
         {FORMAT("{{upper}}"), "number of arguments for upper"}, {FORMAT("{{.a | .b}}"), "a function"},
         {FORMAT("{{.a.b}}"), ".b"}, {FORMAT("{{$v}}"), "$v"}, {FORMAT("{{count .a .a}}"), "a quoted"},
-        {FORMAT("{{((((((((((((((((((1))))))))))))))))))}}"), "nesting"}, {FORMAT("{{\"\\ud83d\"}}"), "an escape"},
+        {FORMAT("{{((((((((((((((((((1))))))))))))))))))}}"), "nesting"}, {FORMAT("{{\"\\ud83\"}}"), "an escape"},
     };
     struct rig *rig = *state;
     for (size_t i = 0; i < COUNT(rows); i++) {
