@@ -156,6 +156,7 @@ def without_evidence_the_user_decides_about_adoption() -> None:
 
 def a_new_project_gets_its_own_generated_secrets() -> None:
     signer = {**JOB, "generate_secrets": ["app/sign", "salt"], "env": {"KEY": "secret:app/sign", "URL": "x:${secret:salt}@y"}}
+    expect(deploy("", {"signer": {**JOB, "env": {"URL": "x:${secret:salt}@y"}}}, code=1), "write $${secret:...}", "flotilla secret set salt")
     deploy("", {"signer": signer})
     deploy("copy", {"signer": signer}, "--adopt", "none", "--check")
     expect(deploy("copy", {"signer": signer}, "--adopt", "none"), "generated the secret copy/app/sign", "does not use the existing secret app/sign")

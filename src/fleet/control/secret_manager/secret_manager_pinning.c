@@ -62,6 +62,16 @@ static enum err pin_secret_reference(struct table_txn *txn, struct bytes text, b
     return pins->err;
 }
 
+/* Before feature level 5, ${secret:PATH} was literal, so an older file may mean no secret. The hint
+ * is left out if it would truncate the command at the end of the note. */
+static enum err add_literal_hint(struct err_note *note, enum err err)
+{
+    static const char HINT[] = "${secret:...} in \"env\" (for literal text, write $${secret:...})";
+    const bool fits =
+        note != NULL && strlen(note->text) + strlen(": ") + sizeof(HINT) <= sizeof(note->text);
+    return fits ? err_note_wrap(note, err, "%s", HINT) : err;
+}
+
 /* Adds the sizes of the secrets within a value to `*size`. */
 static enum err pin_embedded_secrets(struct table_txn *txn, const struct manifest *manifest,
                                      struct bytes text, struct writer *pins, size_t *size,
@@ -70,7 +80,9 @@ static enum err pin_embedded_secrets(struct table_txn *txn, const struct manifes
     for (struct manifest_env_part part; manifest_env_next_part(manifest, &text, &part);) {
         size_t secret_size = 0;
         if (part.kind == MANIFEST_ENV_SECRET) {
-            TRY(pin_secret_reference(txn, part.text, true, pins, &secret_size, note));
+            const enum err err =
+                pin_secret_reference(txn, part.text, true, pins, &secret_size, note);
+            TRY(err == ERR_OK ? err : add_literal_hint(note, err));
         }
         *size += secret_size;
     }
