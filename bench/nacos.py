@@ -109,6 +109,9 @@ class Connection:
             self.calls, self.response = self.calls - 1, body
 
 
+Call = tuple[Connection, str, Json]
+
+
 class Clients:
     """The connections of one process."""
 
@@ -117,14 +120,16 @@ class Clients:
         self.all: list[Connection] = []
         self.by_descriptor: dict[int, Connection] = {}
 
-    def connect(self) -> Connection:
-        connection = Connection(self.port)
-        self.by_descriptor[connection.socket.fileno()] = connection
-        self.epoll.register(connection.socket, select.EPOLLIN)
-        while self.request(connection, "HealthCheckRequest", {})["resultCode"] != 200:  # until the setup is done
-            self.turn()
-        self.all.append(connection)
-        return connection
+    def connect(self, count: int) -> list[Connection]:
+        batch = waiting = [Connection(self.port) for _ in range(count)]
+        for connection in batch:
+            self.by_descriptor[connection.socket.fileno()] = connection
+            self.epoll.register(connection.socket, select.EPOLLIN)
+        while waiting:  # until their setup is done
+            self.request([(connection, "HealthCheckRequest", {}) for connection in waiting])
+            waiting = [connection for connection in waiting if connection.response["resultCode"] != 200]
+        self.all += batch
+        return batch
 
     def turn(self) -> None:
         """Reads everything that has arrived before it parses anything, so that parsing delays no arrival time."""
@@ -145,7 +150,7 @@ class Clients:
         """Sends the health checks that are due, for this long."""
         until = time.monotonic() + seconds
         while True:
-            self.checked_at = max(self.checked_at, time.monotonic() - 1)
+            self.checked_at = max(self.checked_at, time.monotonic() - 0.1)
             while self.checked_at < time.monotonic():
                 self.all[self.checks % len(self.all)].send("HealthCheckRequest", {})
                 self.checks, self.checked_at = self.checks + 1, self.checked_at + HEALTH_CHECK_S / len(self.all)
@@ -153,15 +158,20 @@ class Clients:
             if time.monotonic() >= until:
                 return
 
-    def request(self, connection: Connection, kind: str, body: Json) -> Json:
-        self.wait("earlier calls", lambda: connection.calls == 0)
-        connection.send(kind, body)
-        self.wait(kind, lambda: connection.calls == 0)
-        return connection.response
+    def request(self, calls: list[Call]) -> None:
+        """Sends the calls, each on another connection, and waits for their responses."""
+        def are_idle() -> bool:
+            return all(connection.calls == 0 for connection, _, _ in calls)
 
-    def call(self, connection: Connection, kind: str, body: Json) -> None:
-        response = self.request(connection, kind, body)
-        rig.check(response["resultCode"] == 200, f"{kind}: {response}")
+        self.wait("earlier calls", are_idle)
+        for connection, kind, body in calls:
+            connection.send(kind, body)
+        self.wait("responses", are_idle)
+
+    def call(self, calls: list[Call]) -> None:
+        self.request(calls)
+        for connection, kind, _ in calls:
+            rig.check(connection.response["resultCode"] == 200, f"{kind}: {connection.response}")
 
 
 def service(name: str) -> Json:
@@ -183,10 +193,11 @@ def content(version: str) -> str:
 
 
 def hold_instances(port: int, count: int, is_ready: multiprocessing.synchronize.Event) -> None:
+    clusters.die_with_parent()
     clients = Clients(port)
-    for number in range(count):
-        clients.call(clients.connect(), "InstanceRequest", registration(f"service-{number // PER_SERVICE}", number, "0"))
-        clients.idle(0)
+    for first in range(0, count, PER_SERVICE):
+        clients.call([(connection, "InstanceRequest", registration(f"service-{first // PER_SERVICE}", number, "0"))
+                      for number, connection in enumerate(clients.connect(PER_SERVICE), first)])
     is_ready.set()
     clients.idle(float("inf"))
 
@@ -220,15 +231,14 @@ def time_changes(clients: Clients, writer: Connection, groups: dict[str, list[Co
             host["metadata"].get("version") == version for host in push.get("serviceInfo", {}).get("hosts", []))))
         documents.append(time_change(clients, writer, listeners, ("ConfigPublishRequest", {**document(name), "content": content(version)}),
                                      lambda push: push.get("dataId") == name))
-        for listener in listeners:
-            clients.call(listener, "ConfigQueryRequest", document(name))
-            listen(clients, listener, name, version)
+        clients.call([(listener, "ConfigQueryRequest", document(name)) for listener in listeners])
+        listen(clients, listeners, name, version)
     return [services, documents]
 
 
-def listen(clients: Clients, listener: Connection, name: str, version: str) -> None:
+def listen(clients: Clients, listeners: list[Connection], name: str, version: str) -> None:
     context = {**document(name), "md5": hashlib.md5(content(version).encode()).hexdigest()}
-    clients.call(listener, "ConfigBatchListenRequest", {"listen": True, "configListenContexts": [context]})
+    clients.call([(listener, "ConfigBatchListenRequest", {"listen": True, "configListenContexts": [context]}) for listener in listeners])
 
 
 def memory(pid: int) -> str:
@@ -238,6 +248,7 @@ def memory(pid: int) -> str:
 
 def add_latency(figures: dict[str, str], what: str, listeners: int, values: list[float]) -> None:
     figures[f"{what} push to {listeners:,} listeners: median / worst, ms"] = f"{statistics.median(values):.1f} / {max(values):.1f}"
+    print(f"measured: {what} push to {listeners} listeners", file=sys.stderr)
 
 
 def measure(pid: int, port: int, options: argparse.Namespace) -> dict[str, str]:
@@ -247,17 +258,12 @@ def measure(pid: int, port: int, options: argparse.Namespace) -> dict[str, str]:
     while not is_ready.wait(0.1):
         rig.check(holder.is_alive(), "the instances could not register")
     clients = Clients(port)
-    writer = clients.connect()
-    groups: dict[str, list[Connection]] = {f"service-{number}": [] for number in range(options.instances // PER_SERVICE)}
-    for name in [*groups, SHARED]:
-        clients.call(writer, "ConfigPublishRequest", {**document(name), "content": content("0")})
-    for number in range(options.listeners):
-        listener, own = clients.connect(), f"service-{number % len(groups)}"
-        groups[own].append(listener)
-        for name in (own, SHARED):
-            clients.call(listener, "SubscribeServiceRequest", {**service(name), "subscribe": True, "clusters": ""})
-            listen(clients, listener, name, "0")
-        clients.idle(0)
+    (writer,), services = clients.connect(1), options.instances // PER_SERVICE
+    groups = {f"service-{number}": clients.connect(options.listeners // services) for number in range(services)}
+    for name, listeners in {**groups, SHARED: clients.all[1:]}.items():
+        clients.call([(writer, "ConfigPublishRequest", {**document(name), "content": content("0")})])
+        clients.call([(listener, "SubscribeServiceRequest", {**service(name), "subscribe": True, "clusters": ""}) for listener in listeners])
+        listen(clients, listeners, name, "0")
     clients.idle(2)
     for audience, count in ((groups, options.changes), ({SHARED: clients.all[1:]}, options.changes // 4)):
         for what, values in zip(("Service", "Configuration"), time_changes(clients, writer, audience, count)):
