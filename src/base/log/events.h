@@ -402,7 +402,7 @@
     X(LOG_EUREKA_PEER_BACK, "eureka_peer_back", INFO,                                              \
       "A server in --eureka-peers is accepting replication batches again.")                        \
     X(LOG_NACOS_REQUEST_UNSUPPORTED, "nacos_request_unsupported", WARN,                            \
-      "A Nacos client sent a request that Flotilla does not support, and got an error. Logged "    \
+      "A Nacos client sent an unsupported request, or labels that are not stored. Logged "         \
       "at most once in 10 seconds.")                                                               \
     X(LOG_NACOS_CONNECTION_CLOSED, "nacos_connection_closed", WARN,                                \
       "This node closed the connection of a Nacos client, for the given reason. A running "        \
