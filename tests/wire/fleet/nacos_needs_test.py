@@ -12,7 +12,7 @@ from rig import check, run_cases  # noqa: E402
 from secured_node import SecuredNode  # noqa: E402
 
 PROGRAM = pathlib.Path(sys.argv[1]).resolve()
-CLIENT = {"run": RUN, "rollout": AT_ONCE, "stop": {"delay": "0s"}, "needs": "registry:nacos"}
+CLIENT: dict[str, object] = {"run": RUN, "rollout": AT_ONCE, "stop": {"delay": "0s"}, "needs": "registry:nacos"}
 SPRING = "SPRING_CLOUD_NACOS"
 
 
