@@ -3,6 +3,7 @@
 
 import pathlib
 import sys
+from typing import Any
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / "lib"))
 import nacos_rig  # noqa: E402
@@ -12,7 +13,7 @@ from rig import check, run_cases  # noqa: E402
 from secured_node import SecuredNode  # noqa: E402
 
 PROGRAM = pathlib.Path(sys.argv[1]).resolve()
-CLIENT: dict[str, object] = {"run": RUN, "rollout": AT_ONCE, "stop": {"delay": "0s"}, "needs": "registry:nacos"}
+CLIENT: dict[str, Any] = {"run": RUN, "rollout": AT_ONCE, "stop": {"delay": "0s"}, "needs": "registry:nacos"}
 SPRING = "SPRING_CLOUD_NACOS"
 
 
