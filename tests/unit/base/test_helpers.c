@@ -74,7 +74,7 @@ static void go_escapes_decode_completely_or_not_at_all(void **state)
     }
 }
 
-static void shell_words_are_quoted_if_they_are_empty_or_special(void **state)
+static void shell_args_are_quoted_if_they_are_empty_or_special(void **state)
 {
     (void)state;
     static const char *const CASES[][2] = {
@@ -118,7 +118,7 @@ int main(void)
         cmocka_unit_test(draining_also_visits_objects_that_the_body_adds),
         cmocka_unit_test(truncation_does_not_split_a_character),
         cmocka_unit_test(go_escapes_decode_completely_or_not_at_all),
-        cmocka_unit_test(shell_words_are_quoted_if_they_are_empty_or_special),
+        cmocka_unit_test(shell_args_are_quoted_if_they_are_empty_or_special),
         cmocka_unit_test(plain_utf8_has_no_zero_byte_and_no_byte_order_mark),
         cmocka_unit_test(rounds_fall_on_multiples_of_their_period),
         cmocka_unit_test(a_slightly_early_round_is_not_repeated),
