@@ -24,7 +24,7 @@ DESTDIR ?=
 PREFIX ?= /usr/local
 MESON_BUILD = build/build.ninja
 
-.PHONY: all run test coverage test-firewalls test-shop instruction-baseline bench bench-general bench-raft bench-zookeeper bench-queue bench-queue-memory bench-logs bench-search bench-metrics bench-mixed bench-traces bench-fleet bench-containers bench-https nats-stories witness-nats witness-natscli bench-grpc bench-calls witness-grpc witness-logcli witness-jaeger witness-moving bench-registry bench-nacos bench-consul consul-stories bench-dns witness-dns witness-agent witness-login witness-logql witness-rules witness-otel witness-promql witness-oidc witness-oauth2-proxy bench-auth witness-dubbo bench-failover bench-delay bench-restart bench-restore bench-backup-cost bench-blocks bench-waiting bench-removals bench-groups bench-scale bench-stack witness sim sim-sanitized sim-mutants explore \
+.PHONY: all run test coverage test-firewalls test-shop instruction-baseline bench bench-general bench-raft bench-zookeeper bench-queue bench-queue-memory bench-logs bench-search bench-metrics bench-mixed bench-traces bench-fleet bench-containers bench-https nats-stories witness-nats witness-natscli bench-grpc bench-calls witness-grpc witness-logcli witness-jaeger witness-moving bench-registry bench-nacos bench-consul consul-stories bench-dns witness-dns witness-agent witness-login witness-logql witness-rules witness-otel witness-promql witness-oidc witness-oauth2-proxy bench-auth witness-dubbo witness-nacos bench-failover bench-delay bench-restart bench-restore bench-backup-cost bench-blocks bench-waiting bench-removals bench-groups bench-scale bench-stack witness sim sim-sanitized sim-mutants explore \
 	fuzz guard-property witness-spellings explore-mutants chaos chaos-gateway chaos-zookeeper chaos-registry chaos-queue chaos-logs chaos-fleet chaos-containers chaos-problems chaos-healthy chaos-mutants bench-checks deb static package-build check-released check-package check-package-wire check-cluster-up check-tunnel check-tutorial check-restore check-spring check-frameworks check-environments check-guides check-compose check-postgres-ha check-backups check-arm64 install clean format pages pictures bench-console gates check-fresh help
 
 all: $(MESON_BUILD)
@@ -103,6 +103,7 @@ Compatibility with third-party software:
   witness-otel          Export metrics from several workers with the OpenTelemetry SDKs for Python and Node.js
   witness-promql        Run the query test scripts of Prometheus (PROMETHEUS="3.14.0 3.16.0")
   witness-moving        Follow docs/migration with Consul, ZooKeeper, nats-server, nginx, Caddy and Traefik
+  witness-nacos         Run the Nacos SDKs during failovers, and release Spring Cloud Alibaba and Dubbo (needs root)
   witness-nats          Run programs that use the NATS Go client, also during failovers
   witness-natscli       Run the nats command, and exchange backups with nats-server 2.15
   witness-oauth2-proxy  Log in with a browser, using the oauth2-proxy recipe of the authentication guide
@@ -461,6 +462,11 @@ bench-containers: $(MESON_BUILD)
 nats-stories: $(MESON_BUILD)
 	ninja -C build flotilla
 	python3 tests/wire/queue/nats_diff.py build/flotilla --stories $(STORIES) --seed $$(date +%s)
+
+witness-nacos: $(MESON_BUILD)
+	tools/bootstrap --test --witness
+	ninja -C build flotilla
+	python3 tests/witness/nacos_witness.py build/flotilla build/nacos
 
 witness-nats: $(MESON_BUILD)
 	tools/bootstrap --witness

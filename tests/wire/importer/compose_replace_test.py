@@ -25,7 +25,7 @@ class Site:
     def __init__(self, cluster: machines.Machines) -> None:
         self.machine, self.home, self.token = cluster.all[0], pathlib.Path(cluster.root), ""
         self.home.chmod(0o755)
-        self.machine.start("--id", 1, "--peers", cluster.peers, "--scrape-every", "1s")
+        self.machine.start("--id", 1, "--peers", cluster.peers, "--scrape-every", "1s", "--nacos", "auto")
         wait_until("the node has a leader", lambda: self.machine.request("PUT", "/v1/kv/ready", 1).status == 200, 60, 0.1)
         self.token = re.findall(r"[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}", self.run("access", "init"))[-1]
 
@@ -54,6 +54,7 @@ def check_replacements(site: Site) -> None:
         "jaeger": {"image": "jaegertracing/all-in-one"},
         "name_server": {"image": "shop/registry", "ports": [{"target": 8761, "published": "8761"}]},
         "consul": {"image": "hashicorp/consul"},
+        "nacos": {"image": "nacos/nacos-server"},
         "zipkin": {"image": "openzipkin/zipkin", "ports": [{"target": 9411, "published": "9411"}]},
         "prometheus": {"image": "prom/prometheus",
                        "volumes": [{"type": "bind", "source": str(site.home / "prometheus.yml"), "target": "/etc/prometheus/prometheus.yml"}]}}})
@@ -63,13 +64,15 @@ def check_replacements(site: Site) -> None:
     check(all(f"cannot publish port {port}" in output for port in (8080, 8761, 9411)), output)
     check("zipkin" not in site.run("ps"), "a rollout has begun")
 
-    site.run("import", "compose", "-", "--force", "--replace", "all", "--route", "app", given=project)
+    site.run("import", "compose", "-", "--force", "--replace", "all", "--replace", "nacos", "--route", "app", given=project)
     check("GET http://127.0.0.1:8080/ returned status 404" in site.run("deploy") and "jaeger" not in site.run("ps"), "the page is not served")
     site.post("$EUREKA_CLIENT_SERVICEURL_DEFAULTZONE/apps/OWNERS", {"instance": {
         "instanceId": "owners-1", "app": "OWNERS", "vipAddress": "owners", "hostName": "10.9.9.9", "ipAddr": "10.9.9.9", "status": "UP",
         "port": {"$": 80, "@enabled": "true"}, "dataCenterInfo": {"name": "MyOwn"}}})
-    for url in ("http://name_server:8761/eureka/apps/OWNERS", "http://consul:8500/v1/catalog/service/owners"):
+    for url in ("http://name_server:8761/eureka/apps/OWNERS", "http://consul:8500/v1/catalog/service/owners",
+                "http://nacos:8848/nacos/v1/ns/instance/list?serviceName=owners"):
         site.wait_shown("10.9.9.9", "exec", "app", "--", "wget", "-qO-", url)
+    site.run("exec", "app", "--", "nc", "-w", "5", "nacos", "9848", "-e", "true")
     site.post("$SPANS", [{"traceId": "a1" * 16, "id": "b2" * 8, "name": "find-owner", "timestamp": time.time_ns() // 1000, "duration": 900,
                           "localEndpoint": {"serviceName": "app"}}])
     site.wait_shown("find-owner", "traces")
