@@ -198,6 +198,7 @@ def hold_instances(port: int, count: int, is_ready: multiprocessing.synchronize.
     for first in range(0, count, PER_SERVICE):
         clients.call([(connection, "InstanceRequest", registration(f"service-{first // PER_SERVICE}", number, "0"))
                       for number, connection in enumerate(clients.connect(PER_SERVICE), first)])
+        clients.idle(0)
     is_ready.set()
     clients.idle(float("inf"))
 
@@ -227,7 +228,7 @@ def time_changes(clients: Clients, writer: Connection, groups: dict[str, list[Co
     for number in range(1, count + 1):
         name, version = list(groups)[number % len(groups)], f"v{number}"
         listeners = groups[name]
-        services.append(time_change(clients, writer, listeners, ("InstanceRequest", registration(name, 60000 + number % len(groups), version)), lambda push: any(
+        services.append(time_change(clients, writer, listeners, ("InstanceRequest", registration(name, 60000 + number, version)), lambda push: any(
             host["metadata"].get("version") == version for host in push.get("serviceInfo", {}).get("hosts", []))))
         documents.append(time_change(clients, writer, listeners, ("ConfigPublishRequest", {**document(name), "content": content(version)}),
                                      lambda push: push.get("dataId") == name))
