@@ -9,6 +9,6 @@
  * the declaration with `goto` or `case`. */
 #define BUF_LOCAL(name, max)                                                                       \
     __attribute__((cleanup(buf_done))) struct buf name;                                            \
-    buf_init(&name, (max))
+    buf_init(&(name), (max))
 
 #endif

@@ -11,15 +11,17 @@ enum {
 
 static enum err reject_size(struct err_note *note)
 {
-    return err_note_set(note, ERR_FULL, "the request needs too much memory");
+    (void)err_note_set(note, ERR_FULL, "the request needs too much memory");
+    return ERR_FULL;
 }
 
 static enum err allocate_params(size_t count, struct arena *arena, struct nacos_params *ret_params,
                                 struct err_note *note)
 {
     if (count > NACOS_PARAMS_MAX) {
-        return err_note_set(note, ERR_BAD_INPUT, "the request has %zu parameters; the limit is %d",
-                            count, NACOS_PARAMS_MAX);
+        (void)err_note_set(note, ERR_BAD_INPUT, "the request has %zu parameters; the limit is %d",
+                           count, NACOS_PARAMS_MAX);
+        return ERR_BAD_INPUT;
     }
     *ret_params =
         (struct nacos_params){arena_alloc(arena, (count + 1) * sizeof(*ret_params->at)), 0};
