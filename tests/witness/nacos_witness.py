@@ -49,7 +49,7 @@ services:
     <<: *app
     env: {{VERSION: "VERSION_NUMBER"}}
     ports: dubbo
-    rollout: {{steps: [50% for 45s], watch: 5s}}
+    rollout: {{steps: [50% for 45s], hold_max: 45s, watch: 5s}}  # the gateway sees none of its calls
   caller:
     <<: *app
     env: {{FLAGS: -Dspring.cloud.bootstrap.enabled=true}}

@@ -18,10 +18,6 @@ import org.springframework.web.client.RestTemplate;
 @SpringBootApplication
 @EnableDubbo
 public class App {
-    public interface Greeter {
-        String release();
-    }
-
     @DubboService
     @Profile("greeter")
     public static class DubboGreeter implements Greeter {
