@@ -364,7 +364,7 @@ def main() -> None:
     parser.add_argument("--changes", type=int, default=40)
     options = parser.parse_args()
     resource.setrlimit(resource.RLIMIT_NOFILE, (resource.getrlimit(resource.RLIMIT_NOFILE)[1],) * 2)
-    tempfile.tempdir = "/var/tmp"  # on a disk, because both servers sync what they publish
+    tempfile.tempdir = "/var/tmp"  # on a disk, so that a sync has its real cost
     peer, columns = options.rnacos or clusters.peer_program("rnacos"), {}
     with nacos_rig.Cluster(options.flotilla, 1) as cluster:
         columns["Nacos API"] = measure(cluster.nodes[0].process.pid, cluster.nodes[0].nacos, options)
