@@ -1,6 +1,8 @@
 /* Fuzz target of the parsers of Nacos requests. An input that begins with F is a query, a line feed
  * and a form. Any other first byte is followed by a gRPC message, whose envelope must survive being
- * written and read again. */
+ * written and read again. Both are then read as an instance. */
+#include "bytes/buf_local.h"
+#include "nacos/nacos_naming_priv.h"
 #include "nacos/nacos_params.h"
 #include "nacos_envelope/nacos_envelope.h"
 
@@ -18,6 +20,18 @@ static void check_params(const struct nacos_params *params)
     }
 }
 
+/* Reads the instance of a JSON object if there is one, and otherwise that of the parameters. */
+static void check_instance(const json_t *object, const struct nacos_params *params)
+{
+    const struct nacos_call call = {.params = *params};
+    struct nacos_instance instance;
+    struct err_note note;
+    BUF_LOCAL(meta, MEMORY_MAX);
+    const enum err err = object != NULL ? nacos_input_json(object, &meta, &instance, &note)
+                                        : nacos_input_params(&call, &meta, &instance, &note);
+    CHECK(err != ERR_OK || (nacos_instance_fault(&instance) == NULL && instance.weight >= 0));
+}
+
 static void check_form(struct bytes text, struct arena *arena)
 {
     struct nacos_params params;
@@ -27,6 +41,7 @@ static void check_form(struct bytes text, struct arena *arena)
                                bytes_from(text, min_u64(end + 1, text.len)), arena, &params,
                                &note) == ERR_OK) {
         check_params(&params);
+        check_instance(NULL, &params);
     }
 }
 
@@ -58,6 +73,7 @@ static void check_message(struct bytes message, struct arena *arena)
     if (nacos_json_parse(envelope.body, &root, &note) == ERR_OK &&
         nacos_params_from_json(root, arena, &params, &note) == ERR_OK) {
         check_params(&params);
+        check_instance(json_object_get(root, "instance"), &params);
         const json_t *type = json_object_get(root, "type");
         CHECK(!json_is_string(type) ||
               bytes_eq(nacos_params_find(&params, "type"), json_in_text(type)));
