@@ -16,8 +16,11 @@ static bool needs_name_service(struct bytes needs, struct bytes service)
 /* Returns the position of the first `mark` in `text`, or text.len. */
 static size_t find_mark(struct bytes text, const char *mark)
 {
-    const uint8_t *found = text.len > 0 ? memmem(text.data, text.len, mark, strlen(mark)) : NULL;
-    return found != NULL ? (size_t)(found - text.data) : text.len;
+    size_t at = 0;
+    while (at < text.len && !bytes_has_prefix(bytes_from(text, at), bytes_of_str(mark))) {
+        at++;
+    }
+    return at;
 }
 
 /* Returns the deployed service that a name of the registry belongs to, or NULL. Nacos clients

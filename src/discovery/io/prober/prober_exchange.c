@@ -239,7 +239,8 @@ static void send_pending_bytes(struct probe_exchange *exchange)
     }
 }
 
-/* Feeds received bytes to the protocol's reader, and ends the exchange when the response is complete.
+/* Feeds received bytes to the protocol's reader, and ends the exchange when the response is
+ * complete.
  *
  * nghttp2's callbacks only record what they see. Ending the exchange here, after nghttp2 has
  * returned, gives HTTP/1.1 and HTTP/2 the same path. The HTTP status decides an HTTP check, so its

@@ -218,8 +218,7 @@ static const struct error_help REASONS[] = {
 
 /* clang-format on */
 
-const struct cli_table FLEET_CLI = {
-    .topics = {&TOPIC_DEPLOY, &CLI_TOPIC_SERVICE_FILE},
-    CLI_OPTIONS(fleet_cli_options, .common = {0}),
-    CLI_NAMES(NAMES),
-    CLI_REASONS(REASONS)};
+const struct cli_table FLEET_CLI = {.topics = {&TOPIC_DEPLOY, &CLI_TOPIC_SERVICE_FILE},
+                                    CLI_OPTIONS(fleet_cli_options, .common = {0}),
+                                    CLI_NAMES(NAMES),
+                                    CLI_REASONS(REASONS)};

@@ -268,7 +268,8 @@ struct dependency_listener {
 /* Returns the listener of this node that serves an entry of `needs`. */
 struct dependency_listener supervisor_dependency_listener(const struct supervisor_deps *deps,
                                                           struct bytes need);
-/* True if `listener`, a field of the supervisor's `deps`, serves an entry of the instance's `needs`. */
+/* True if `listener`, a field of the supervisor's `deps`, serves an entry of the instance's
+ * `needs`. */
 bool supervised_needs_listener(const struct supervised_instance *it,
                                const struct net_addr *listener);
 

@@ -24,7 +24,8 @@ bool manifest_is_loopback_port(const struct manifest *manifest, struct manifest_
  * `number` of the service begin, or 0 for none. */
 uint8_t manifest_proxy_protocol_version(const struct manifest *manifest, uint16_t number);
 
-/* Describes a protocol in the row's `protocol` or `needs` that requires feature level 5. Returns NULL if there is none. */
+/* Describes a protocol in the row's `protocol` or `needs` that requires feature level 5. Returns
+ * NULL if there is none. */
 const char *manifest_find_newer_protocol(struct bytes fields);
 /* Returns the URL scheme of a service that is known not to speak HTTP at its main `port`, such as
  * "redis" or "tcp". Returns NULL for any other service. */

@@ -30,10 +30,12 @@ struct bytes name_hints_take_word(struct bytes *text)
 
 bool name_hints_is_listed(const char *list, struct bytes word)
 {
-    for (const char *at = list + 1; *at != '\0'; at += strcspn(at, " ") + 1) {
-        if (bytes_eq_nocase(bytes_of(at, strcspn(at, " ")), word)) {
+    for (struct bytes rest = bytes_of_str(list + 1); rest.len > 0;) {
+        const size_t end = bytes_find(rest, ' ');
+        if (bytes_eq_nocase(bytes_of(rest.data, end), word)) {
             return true;
         }
+        rest = bytes_from(rest, end + 1);
     }
     return false;
 }
