@@ -48,7 +48,7 @@ static enum err add_form_params(struct bytes text, struct arena *arena, struct n
 {
     for (struct http_param raw; http_query_next(&text, &raw);) {
         struct bytes name;
-        struct bytes value;
+        struct bytes value = {0};
         enum err err = http_percent_decode(raw.name, HTTP_PLUS_IS_SPACE, arena, &name);
         if (err == ERR_OK) {
             err = http_percent_decode(raw.value, HTTP_PLUS_IS_SPACE, arena, &value);
