@@ -230,7 +230,7 @@ def a_second_dev_on_these_ports_names_port_and_holder():
 
 def what_dev_says_of_its_nodes_is_a_table():
     rows = re.findall(r"^  n\d .*", (DIR / "dev.out").read_text(), re.MULTILINE)
-    assert [len(re.split("  +", row.strip())) for row in rows] == [9] * 3, rows
+    assert [len(re.split("  +", row.strip())) for row in rows] == [10] * 3, rows
 
 
 def leader():
