@@ -14,6 +14,7 @@ import shlex
 import subprocess
 import sys
 import tempfile
+import zipfile
 from collections.abc import Iterator
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / "lib"))
@@ -192,6 +193,7 @@ access role rm readers
 access policy rm reader
 import consul http://127.0.0.1:{SOURCE + HTTP}
 import eureka http://127.0.0.1:{SOURCE + EUREKA}/eureka
+import nacos nacos.zip
 import nats nats://127.0.0.1:{SOURCE + NATS}
 zookeeper import --from 127.0.0.1:{SOURCE + ZOOKEEPER} --path /moved
 zookeeper export --to 127.0.0.1:{SOURCE + ZOOKEEPER} --path /moved
@@ -296,6 +298,8 @@ def run_commands(flags: list[str], **environment: str) -> None:
 
 
 def every_command_takes_the_token_from_a_context_or_a_file() -> None:
+    with zipfile.ZipFile(DIR / "nacos.zip", "w") as export:
+        export.writestr("DEFAULT_GROUP/shop.yml", "timeout: 5s")
     with dev(BASE), dev(SOURCE):
         run("zk", "create", "/moved", "--zookeeper", f"127.0.0.1:{SOURCE + ZOOKEEPER}")
         context = {"XDG_CONFIG_HOME": str(DIR / "config"), "FLOTILLA_ADDR": "", "FLOTILLA_ZOOKEEPER": ""}
