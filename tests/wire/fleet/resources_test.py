@@ -5,6 +5,7 @@ The node has a small tmpfs and a small memory cgroup of its own, so no service c
 """
 
 import contextlib
+import itertools
 import json
 import os
 import pathlib
@@ -131,13 +132,20 @@ def inodes_that_another_program_has_used_up_are_a_problem() -> None:
         return (rig.ask(node.http, "PUT", "/v1/kv/key", "value").status,
                 rig.ask(node.http, "POST", "/loki/api/v1/push", push, {"Content-Type": "application/json"}).status)
 
+    def fill_and_write() -> tuple[int, int]:
+        """Also takes the inodes that the node frees meanwhile. Its reserve is 512."""
+        for _ in range(os.statvfs(DISK).f_favail - 400):
+            (other / str(next(names))).touch()
+        return write_statuses()
+
+    other = DISK / "other"
+    names = itertools.count()
     wait_until("inodes are free", lambda: os.statvfs(DISK).f_favail > 8000 and not is_listed(), 60, 0.1)
-    (DISK / "other").mkdir()
-    for number in range(os.statvfs(DISK).f_favail - 500):
-        (DISK / "other" / str(number)).touch()
-    wait_until("the problem is listed", is_listed, 60, 0.1)
-    wait_until("data is rejected", lambda: write_statuses() == (507, 503), 60, 0.1)
-    shutil.rmtree(DISK / "other")
+    other.mkdir()
+    try:
+        wait_until("data is rejected, and the problem is listed", lambda: fill_and_write() == (507, 503) and is_listed(), 60, 0.1)
+    finally:
+        shutil.rmtree(other)
     wait_until("data is accepted", lambda: write_statuses() == (200, 204), 60, 0.1)
     node.wait_disk_space()
 
