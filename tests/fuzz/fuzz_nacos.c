@@ -2,8 +2,7 @@
  * and a form. Any other first byte is followed by a gRPC message, whose envelope must survive being
  * written and read again. Both are then read as an instance. */
 #include "bytes/buf_local.h"
-#include "nacos/nacos_naming_priv.h"
-#include "nacos/nacos_params.h"
+#include "nacos/nacos_input.h"
 #include "nacos_envelope/nacos_envelope.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
@@ -23,12 +22,11 @@ static void check_params(const struct nacos_params *params)
 /* Reads the instance of a JSON object if there is one, and otherwise that of the parameters. */
 static void check_instance(const json_t *object, const struct nacos_params *params)
 {
-    const struct nacos_call call = {.params = *params};
     struct nacos_instance instance;
     struct err_note note;
     BUF_LOCAL(meta, MEMORY_MAX);
     const enum err err = object != NULL ? nacos_input_json(object, &meta, &instance, &note)
-                                        : nacos_input_params(&call, &meta, &instance, &note);
+                                        : nacos_input_params(params, &meta, &instance, &note);
     CHECK(err != ERR_OK || (nacos_instance_fault(&instance) == NULL && instance.weight >= 0));
 }
 

@@ -7,8 +7,8 @@
 #define NACOS_NACOS_NAMING_PRIV_H
 
 #include "discovery/discovery.h"
+#include "nacos/nacos_input.h"
 #include "nacos/nacos_priv.h"
-#include "nacos_instance/nacos_instance.h"
 #include "nacos_instance/nacos_name.h"
 
 enum {
@@ -73,18 +73,6 @@ bool nacos_target_read(struct nacos_call *call, enum access_level need, struct b
 struct nacos_naming_client *nacos_naming_client_of(const struct nacos_call *call);
 /* Logs the failure of work that no call waits for, at most every few seconds. */
 void nacos_naming_log_failure(struct nacos_naming *naming, struct bytes service, enum err err);
-
-/* ---- nacos_naming_input.c -------------------------------------------------------------------- */
-
-/* Reads "true" or "false". An absent or empty parameter leaves `*value` as it is. */
-ERR_CHECKED enum err nacos_input_bool(const struct nacos_call *call, const char *name, bool *value,
-                                      struct err_note *note);
-/* These read a valid instance, except for `service` and `holder`. The result points into the input
- * and into `meta`, which is emptied first. They return ERR_BAD_INPUT with a note. */
-ERR_CHECKED enum err nacos_input_json(const json_t *object, struct buf *meta,
-                                      struct nacos_instance *ret_instance, struct err_note *note);
-ERR_CHECKED enum err nacos_input_params(const struct nacos_call *call, struct buf *meta,
-                                        struct nacos_instance *ret_instance, struct err_note *note);
 
 /* ---- nacos_naming_write.c -------------------------------------------------------------------- */
 

@@ -67,8 +67,9 @@ void nacos_handle_query(struct nacos_call *call)
         return;
     }
     /* The second spelling is the Python client's. */
-    if (nacos_input_bool(call, "healthyOnly", &query.hosts.healthy_only, &note) != ERR_OK ||
-        nacos_input_bool(call, "healthOnly", &query.hosts.healthy_only, &note) != ERR_OK) {
+    if (nacos_input_bool(&call->params, "healthyOnly", &query.hosts.healthy_only, &note) !=
+            ERR_OK ||
+        nacos_input_bool(&call->params, "healthOnly", &query.hosts.healthy_only, &note) != ERR_OK) {
         nacos_fail(call, NACOS_INVALID_PARAM, "%s", note.text);
         return;
     }
@@ -210,7 +211,7 @@ void nacos_handle_subscribe(struct nacos_call *call)
     if (!nacos_target_read(call, ACCESS_READ, BYTES_LITERAL(""), &target)) {
         return;
     }
-    if (nacos_input_bool(call, "subscribe", &subscribes, &note) != ERR_OK) {
+    if (nacos_input_bool(&call->params, "subscribe", &subscribes, &note) != ERR_OK) {
         nacos_fail(call, NACOS_INVALID_PARAM, "%s", note.text);
         return;
     }

@@ -207,7 +207,7 @@ void nacos_handle_http_get_instance(struct nacos_call *call)
     if (!nacos_target_read(call, ACCESS_READ, BYTES_LITERAL(""), &search.target)) {
         return;
     }
-    if (nacos_input_params(call, &meta, &search.wanted, &note) != ERR_OK) {
+    if (nacos_input_params(&call->params, &meta, &search.wanted, &note) != ERR_OK) {
         nacos_fail(call, NACOS_INVALID_PARAM, "%s", note.text);
         return;
     }

@@ -435,8 +435,8 @@ static void handle_http_instance(struct nacos_call *call, node_peek_fn *make_pla
     BUF_LOCAL(meta, NACOS_REQUEST_MAX);
     struct write_plan plan = {.call = call};
     if (nacos_target_read(call, ACCESS_WRITE, BYTES_LITERAL(""), &plan.target)) {
-        run_plan(&plan, nacos_input_params(call, &meta, &plan.instance, &plan.note), make_plan,
-                 false);
+        run_plan(&plan, nacos_input_params(&call->params, &meta, &plan.instance, &plan.note),
+                 make_plan, false);
     }
 }
 

@@ -1,7 +1,7 @@
-/* Reads an instance from a JSON object, or from the parameters of an HTTP request. A null value
- * counts as absent. */
+/* Reads instances (nacos_input.h). A null value counts as absent. */
+#include "nacos/nacos_input.h"
+
 #include "bytes/buf_local.h"
-#include "nacos/nacos_naming_priv.h"
 #include "text/text.h"
 
 #include <stdlib.h>
@@ -127,10 +127,10 @@ enum err nacos_input_json(const json_t *object, struct buf *meta,
 
 /* ---- parameters ------------------------------------------------------------------------------ */
 
-enum err nacos_input_bool(const struct nacos_call *call, const char *name, bool *value,
+enum err nacos_input_bool(const struct nacos_params *params, const char *name, bool *value,
                           struct err_note *note)
 {
-    const struct bytes text = nacos_param(call, name);
+    const struct bytes text = nacos_params_find(params, name);
     const bool is_true = bytes_eq_nocase(text, BYTES_LITERAL("true"));
     if (text.len > 0 && !is_true && !bytes_eq_nocase(text, BYTES_LITERAL("false"))) {
         return reject_value(note, name, "true or false");
@@ -173,25 +173,26 @@ static enum err read_metadata_param(struct bytes text, struct buf *items,
     return err;
 }
 
-enum err nacos_input_params(const struct nacos_call *call, struct buf *meta,
+enum err nacos_input_params(const struct nacos_params *params, struct buf *meta,
                             struct nacos_instance *ret_instance, struct err_note *note)
 {
-    const struct bytes weight = nacos_param(call, "weight");
-    const struct bytes cluster = nacos_param(call, "clusterName");
-    struct nacos_instance instance = {.ip = nacos_param(call, "ip"),
-                                      .cluster =
-                                          cluster.len > 0 ? cluster : nacos_param(call, "cluster"),
-                                      .weight = weight.len > 0 ? parse_weight(weight) : 1,
-                                      .is_healthy = true,
-                                      .is_enabled = true,
-                                      .is_ephemeral = true};
+    const struct bytes weight = nacos_params_find(params, "weight");
+    const struct bytes cluster = nacos_params_find(params, "clusterName");
+    struct nacos_instance instance = {
+        .ip = nacos_params_find(params, "ip"),
+        .cluster = cluster.len > 0 ? cluster : nacos_params_find(params, "cluster"),
+        .weight = weight.len > 0 ? parse_weight(weight) : 1,
+        .is_healthy = true,
+        .is_enabled = true,
+        .is_ephemeral = true};
     buf_clear(meta);
-    TRY(nacos_input_bool(call, "healthy", &instance.is_healthy, note));
-    TRY(nacos_input_bool(call, "enable", &instance.is_enabled, note));
-    TRY(nacos_input_bool(call, "enabled", &instance.is_enabled, note));
-    TRY(nacos_input_bool(call, "ephemeral", &instance.is_ephemeral, note));
-    TRY(read_metadata_param(text_trim(nacos_param(call, "metadata")), meta, &instance.meta, note));
-    TRY(finish_instance(&instance, parse_port(nacos_param(call, "port")), note));
+    TRY(nacos_input_bool(params, "healthy", &instance.is_healthy, note));
+    TRY(nacos_input_bool(params, "enable", &instance.is_enabled, note));
+    TRY(nacos_input_bool(params, "enabled", &instance.is_enabled, note));
+    TRY(nacos_input_bool(params, "ephemeral", &instance.is_ephemeral, note));
+    TRY(read_metadata_param(text_trim(nacos_params_find(params, "metadata")), meta, &instance.meta,
+                            note));
+    TRY(finish_instance(&instance, parse_port(nacos_params_find(params, "port")), note));
     *ret_instance = instance;
     return ERR_OK;
 }
