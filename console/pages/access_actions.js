@@ -25,11 +25,18 @@ function linksField(name, label, known, links) {
   return { name, label, type: 'checkboxes', choices, value: namesOf(links) };
 }
 
-/* Consul's ACL API has no check-and-set, so the item is compared just before the write. Fields that the dialog lacks are kept. */
+/* Keeps the fields that the dialog lacks. Below feature version 5 the server has no `cas`, so the item is also compared here. */
 async function update(url, seen, changes) {
+  const conflict = new Refusal(409, 'conflict', t`Nothing was saved: someone else changed this item after you opened it.`);
   const now = await get(url);
-  if (now.ModifyIndex !== seen.ModifyIndex) throw new Refusal(409, 'conflict', t`Nothing was saved: someone else changed this item after you opened it.`);
-  return put(url, { ...now, SecretID: undefined, ...changes });
+  if (now.ModifyIndex !== seen.ModifyIndex) throw conflict;
+  const item = { ...now, SecretID: undefined, ...changes };
+  try {
+    return await put(url, item, { query: { cas: seen.ModifyIndex } });
+  } catch (error) {
+    if (error.reason === 'unsupported') return put(url, item);
+    throw error.reason === 'conflict' ? conflict : error;
+  }
 }
 
 const tokenFields = (known, token) =>

@@ -255,6 +255,9 @@ def a_token_has_the_properties_that_its_creator_set():
         named = [done(node, "PUT", f"{path}/clone", body, root)["Description"] for body in (None, {"Description": "second"})]
         check(named == ["first", "second"], named)
         check(done(node, "PUT", path, {"Description": "other"}, root)["Hash"] != token["Hash"], "its hash is that of what it says")
+        index = done(node, "GET", path, token=root)["ModifyIndex"]
+        statuses = [request(node, "PUT", f"{path}?cas={cas}", {"Description": "edited"}, root).status for cas in ("x", index, index)]
+        check(statuses == [400, 200, 409], statuses)
         done(node, "DELETE", path, token=root)
         refused(node, "GET", path, token=root, why="ACL not found")
         check(request(node, "GET", "/v1/acl/policy/x", token=root).status == 400, "that is no ID")

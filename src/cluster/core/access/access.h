@@ -154,17 +154,21 @@ enum access_put_mode {
     ACCESS_CREATE = 1, /* rejected if the object exists */
     /* rejected if the object does not exist; a token keeps its secret, times and auth method */
     ACCESS_UPDATE = 2,
-    ACCESS_AGAIN = 3 /* stores the object exactly as given; used by restores */
+    ACCESS_AGAIN = 3, /* stores the object exactly as given; used by restores */
+    /* an update that is rejected with ERR_CONFLICT unless the stored object has the given object's
+     * `modify_index`; requires LEVEL_FIFTH */
+    ACCESS_UPDATE_CAS = 4
 };
 
-/* Encodes the body of ACCESS_CMD_PUT; the object's indices are ignored. The command can be rejected
+/* Encodes the body of ACCESS_CMD_PUT; the object's indices are not stored. It can be rejected
  * with ERR_BAD_INPUT, ERR_EXISTS, ERR_NOT_FOUND (also if a referenced policy, role or auth method
  * is missing), ERR_FULL (too many objects) or ERR_DENIED (ACCESS_MANAGEMENT cannot be changed).
  * PUT, LOGIN and BEGIN reply with the stored row; see access_decode_object_from_reply. */
 ERR_CHECKED enum err access_put_encode(enum access_put_mode mode,
                                        const struct access_object *object, struct buf *to);
 /* Adapts an encoded PUT or LOGIN to the cluster's feature level. From LEVEL_FOURTH on, the command
- * gets the current limits. Below it, returns ERR_TOO_LARGE with a note if the object needs them. */
+ * gets the current limits. Below it, returns ERR_TOO_LARGE with a note if the object needs them.
+ * Returns ERR_UNSUPPORTED with a note for ACCESS_UPDATE_CAS below LEVEL_FIFTH. */
 ERR_CHECKED enum err access_fit_command_to_feature_level(struct buf *body, uint32_t level,
                                                          struct err_note *note);
 /* Returns how many objects of this kind a cluster at this feature level can have. */

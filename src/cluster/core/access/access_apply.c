@@ -4,6 +4,7 @@
  *   begin:  id | allow u8 | proof u64 | the token's fields
  *   set:    on u8 | allow u8 | since u64 | proof u64
  *   put:    mode u8 | kind u8 | id | the object's fields
+ *   put with ACCESS_UPDATE_CAS, version 5: mode u8 | kind u8 | modify index u64 | id | the fields
  *   login:  modify index of the method u64 | id | the token's fields
  *   remove: kind u8 | id
  * State row: version u8 = 1 | the body of set | counts of tokens, policies, roles u32 */
@@ -45,6 +46,12 @@ enum err access_fit_command_to_feature_level(struct buf *body, uint32_t level,
                                              struct err_note *note)
 {
     CHECK(body->len > 0);
+    if (body->data[0] == LEVEL_FIFTH) {
+        return level >= LEVEL_FIFTH
+                   ? ERR_OK
+                   : err_note_set(note, ERR_UNSUPPORTED,
+                                  "cas requires feature version 5: see \"flotilla members level\"");
+    }
     if (level >= LEVEL_FOURTH) {
         body->data[0] = LEVEL_FOURTH;
     } else if (body->data[0] == LEVEL_FOURTH) {
@@ -64,9 +71,12 @@ enum err access_put_encode(enum access_put_mode mode, const struct access_object
     if (access_validate(object) != NULL) {
         return ERR_BAD_INPUT;
     }
-    write_u8(&w, command_version_for(object));
+    write_u8(&w, mode == ACCESS_UPDATE_CAS ? LEVEL_FIFTH : command_version_for(object));
     write_u8(&w, (uint8_t)mode);
     write_u8(&w, (uint8_t)object->kind);
+    if (mode == ACCESS_UPDATE_CAS) {
+        write_u64(&w, object->modify_index);
+    }
     write_id(&w, &object->id);
     access_write_fields(&w, object);
     return w.err;
@@ -303,6 +313,11 @@ static enum err check_duplicate(const struct acl_put_command *put, const char **
     return err == ERR_NOT_FOUND ? ERR_OK : err;
 }
 
+static bool is_update(enum access_put_mode mode)
+{
+    return mode == ACCESS_UPDATE || mode == ACCESS_UPDATE_CAS;
+}
+
 /* Returns the reason to reject the put, with its error code in *ret_why, or NULL if the put is
  * allowed. */
 static const char *put_rejection_reason(const struct acl_put_command *put, enum err *ret_why)
@@ -317,8 +332,13 @@ static const char *put_rejection_reason(const struct acl_put_command *put, enum 
     if (put->mode == ACCESS_CREATE && put->exists) {
         return "one with this ID is there already";
     }
+    *ret_why = ERR_CONFLICT;
+    if (put->mode == ACCESS_UPDATE_CAS && put->exists &&
+        put->old.modify_index != object->modify_index) {
+        return "nothing was changed, because cas differs from the current ModifyIndex";
+    }
     *ret_why = ERR_NOT_FOUND;
-    return put->mode == ACCESS_UPDATE && !put->exists ? "there is none with this ID" : NULL;
+    return is_update(put->mode) && !put->exists ? "there is none with this ID" : NULL;
 }
 
 /* Sets the object's indices and creation time, and copies from the stored object the fields that an
@@ -333,7 +353,7 @@ static void keep_immutable_fields(struct acl_put_command *put)
     if (put->exists) {
         put->object->create_index = put->old.create_index;
     }
-    if (put->mode == ACCESS_UPDATE) {
+    if (is_update(put->mode)) {
         bool renames = put->object->kind == ACCESS_POLICY || put->object->kind == ACCESS_ROLE;
         put->object->name = renames ? put->object->name : put->old.name;
         put->object->local = put->old.local;
@@ -620,11 +640,15 @@ static enum err apply_object_command(struct apply *a, uint16_t kind, uint8_t ver
         mode = (enum access_put_mode)read_u8(r);
         object.kind = (enum access_object_kind)read_u8(r);
     }
+    const bool is_known_mode = version == LEVEL_FIFTH
+                                   ? mode == ACCESS_UPDATE_CAS
+                                   : mode >= ACCESS_CREATE && mode <= ACCESS_AGAIN;
+    object.modify_index = version == LEVEL_FIFTH ? read_u64(r) : 0;
     uint64_t method_index = kind == ACCESS_CMD_LOGIN ? read_u64(r) : 0;
     object.id = read_id(r);
     bool allow = kind == ACCESS_CMD_BEGIN && read_u8(r) != 0;
     uint64_t proof = kind == ACCESS_CMD_BEGIN ? read_u64(r) : 0;
-    if (!access_read_fields(r, version, &object) || mode < ACCESS_CREATE || mode > ACCESS_AGAIN) {
+    if (!access_read_fields(r, version, &object) || !is_known_mode) {
         return refuse_malformed(a);
     }
     const char *fault = access_validate_at_level(&object, version);
@@ -643,8 +667,9 @@ enum err access_apply(struct apply *a, uint16_t kind, struct bytes body)
     struct access_state state;
     struct reader r;
     uint8_t version = 0;
-    const bool has_versions = kind == ACCESS_CMD_PUT || kind == ACCESS_CMD_LOGIN;
-    const uint8_t version_max = has_versions ? LEVEL_FOURTH : APPLY_BODY_VERSION;
+    const uint8_t version_max = kind == ACCESS_CMD_PUT     ? LEVEL_FIFTH
+                                : kind == ACCESS_CMD_LOGIN ? LEVEL_FOURTH
+                                                           : APPLY_BODY_VERSION;
     TRY(apply_body_open_up_to(version_max, body, &r, &version));
     if (version > APPLY_BODY_VERSION && version < LEVEL_FOURTH) {
         return ERR_UNSUPPORTED;

@@ -599,10 +599,19 @@ static void update_acl_object(const struct web_ask *request, enum access_object_
                               const struct access_id *id)
 {
     struct acl_request_body body;
+    struct bytes cas = {NULL, 0};
+    uint64_t modify_index = 0;
+    const bool has_cas = web_param(request, "cas", &cas);
+    if (has_cas && text_parse_u64(cas, &modify_index) != ERR_OK) {
+        web_refuse(request->frontend, request->http, ERR_BAD_INPUT,
+                   "cas must be a ModifyIndex, not \"%.*s\"", BYTES_PRINT(cas));
+        return;
+    }
     if (!parse_acl_body_or_reject(request, kind, &body)) {
         return;
     }
     body.object.id = *id;
+    body.object.modify_index = modify_index;
     struct token_update update = {&body, request};
     const enum err err = kind == ACCESS_TOKEN ? node_peek(request->frontend->web->edge, 0,
                                                           keep_fixed_token_fields, &update)
@@ -615,7 +624,7 @@ static void update_acl_object(const struct web_ask *request, enum access_object_
     } else if (err != ERR_OK && err != ERR_NOT_FOUND) {
         web_refuse(request->frontend, request->http, err, NULL);
     } else {
-        consul_acl_propose_put(request, ACCESS_UPDATE, &body.object);
+        consul_acl_propose_put(request, has_cas ? ACCESS_UPDATE_CAS : ACCESS_UPDATE, &body.object);
     }
     free_acl_request_body(&body);
 }

@@ -8,8 +8,11 @@ void consul_acl_propose_command(struct web_write *write, enum err err, uint16_t 
 {
     struct err_note note = {{0}};
     const uint32_t level = node_level(write->op.frontend->web->node);
-    if (err == ERR_OK && access_fit_command_to_feature_level(command, level, &note) != ERR_OK) {
-        web_refuse(write->op.frontend, write->op.request, ERR_BAD_INPUT, "%s", note.text);
+    const enum err unfit =
+        err == ERR_OK ? access_fit_command_to_feature_level(command, level, &note) : ERR_OK;
+    if (unfit != ERR_OK) {
+        web_refuse(write->op.frontend, write->op.request,
+                   unfit == ERR_TOO_LARGE ? ERR_BAD_INPUT : unfit, "%s", note.text);
     } else {
         web_write_start(write, err, kind, buf_bytes(command));
     }

@@ -384,6 +384,30 @@ static void a_rejected_bootstrap_leaves_acls_disabled(void **state)
     acls_are_disabled_before_bootstrap(state);
 }
 
+static void only_the_first_of_two_updates_with_the_same_index_succeeds(void **state)
+{
+    struct world *w = *state;
+    struct access_object token = token_of(9);
+    struct access_object stored;
+    struct err_note note = {{0}};
+    assert_int_equal(put_object(w, ACCESS_UPDATE_CAS, &token), ERR_NOT_FOUND);
+    assert_int_equal(put_object(w, ACCESS_CREATE, &token), ERR_OK);
+    token.modify_index = w->index;
+    token.secret[0] = 0;
+    token.description = BYTES_LITERAL("first");
+    assert_int_equal(put_object(w, ACCESS_UPDATE_CAS, &token), ERR_OK);
+    token.description = BYTES_LITERAL("second");
+    assert_int_equal(put_object(w, ACCESS_UPDATE_CAS, &token), ERR_CONFLICT);
+    assert_int_equal(access_get(&w->txn, ACCESS_TOKEN, &token.id, &stored), ERR_OK);
+    assert_true(bytes_eq_str(stored.description, "first"));
+    assert_int_equal(stored.secret[0], 9);
+
+    /* A released node cannot apply the command. */
+    assert_int_equal(access_put_encode(ACCESS_UPDATE_CAS, &token, &w->body), ERR_OK);
+    assert_int_equal(access_fit_command_to_feature_level(&w->body, LEVEL_FOURTH, &note),
+                     ERR_UNSUPPORTED);
+}
+
 static void an_update_keeps_secret_and_times(void **state)
 {
     struct world *w = *state;
@@ -607,6 +631,7 @@ int main(void)
         WORLD_TEST(a_second_bootstrap_requires_a_newer_proof),
         WORLD_TEST(a_rejected_bootstrap_leaves_acls_disabled),
         WORLD_TEST(an_update_keeps_secret_and_times),
+        WORLD_TEST(only_the_first_of_two_updates_with_the_same_index_succeeds),
         WORLD_TEST(built_in_objects_are_protected),
         WORLD_TEST(a_removed_tokens_secret_can_be_reused),
         WORLD_TEST(logins_are_limited_and_removed_with_their_method),

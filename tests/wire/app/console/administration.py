@@ -109,6 +109,18 @@ def an_edit_keeps_other_grants_and_other_changes(world: World, tab: Tab) -> None
     tab.see("someone else changed this item", within="dialog")
     tab.click("Cancel")
     tab.click("Edit token ad-web theirs")
+    # Another edit arrives just before the console's write.
+    tab.js("""{ const send = fetch; window.fetch = async (url, options) => {
+        if (options?.method === 'PUT' && url.includes('/acl/token/')) {
+            window.fetch = send;
+            await send(url.split('?')[0], { ...options, body: options.body.replace('theirs', 'theirs again') });
+        }
+        return send(url, options);
+    }; }""")
+    tab.click("Save")
+    tab.see("someone else changed this item", within="dialog")
+    tab.click("Cancel")
+    tab.click("Edit token ad-web theirs again")
     tab.click("global-management")
     tab.confirm()
     tab.see_row("tokens", "ad-web theirs", "global-management", "service web")
