@@ -168,6 +168,8 @@ export const reason = {
   'the node runs too many queries': '节点上运行的查询过多',
   'node {0} {1:term}: replicas on other nodes were read, but {2:term} stored only on that node are missing; see flotilla status':
     '节点 {0} {1}：已读取其他节点上的副本，但缺少仅存于该节点的 {2}；详见“flotilla status”',
+  'node {0} {1:term}: replicas on other nodes were read, but if it is still running, the data that it accepts now is missing; see flotilla status':
+    '节点 {0} {1}：已读取其他节点上的副本，但如果该节点仍在运行，结果会缺少它此时接收的数据；详见“flotilla status”',
   'node {0} has a corrupt or unreadable log file: replicas on other nodes were read, but log entries may be missing; see flotilla status':
     '节点 {0} 有日志文件损坏或无法读取：已读取其他节点上的副本，但日志可能不完整；详见“flotilla status”',
   'this node cannot reach a quorum ({0} of {1} voters respond): logs are still accepted and queried, but both replicas of some entries may be on unreachable nodes':

@@ -302,7 +302,7 @@ def stored_lines(node, start_ns):
         params = {"query": '{service_name=~"shop|steady|single", stream="stdout", test=""}', "start": start_ns, "end": time.time_ns(), "limit": PAGE,
                   "direction": "forward"}
         answer = rig.ask(node.http, "GET", f"/loki/api/v1/query_range?{urllib.parse.urlencode(params)}")
-        if answer.status != 200 or answer.json().get("warnings"):
+        if answer.status != 200 or "X-Flotilla-Partial" in answer.headers:
             return None
         page = [(int(at), *text.split()) for stream in answer.json()["data"]["result"] for at, text, *_ in stream["values"]]
         start_ns = max(page)[0] if len(page) == PAGE else None  # the next page has all of that time

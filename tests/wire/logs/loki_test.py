@@ -509,8 +509,9 @@ def a_result_is_complete_without_one_node_and_partial_without_two():
     NODES[0].kill()
     wait_until("the tail names it", lambda: "n1 is not responding" in str(tail.until("warnings")))
     answer = query_api("query_range", query='{service_name="lasting"}', **AROUND)
-    check("X-Flotilla-Partial" not in answer.headers and "warnings" not in answer.json() and "before" in answer.text(), answer.text())
-    equal(run("lasting").stderr, "")
+    check("X-Flotilla-Partial" not in answer.headers and "before" in answer.text(), answer.text())
+    warned = run("lasting").stderr
+    check("warning: node n1" in warned and "if it is still running" in warned, warned)
     NODES[2].kill()
     for path in ("query_range", "index/volume"):
         answer = query_api(path, query='{service_name="lasting"}', **AROUND)

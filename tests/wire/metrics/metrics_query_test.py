@@ -55,13 +55,13 @@ def post(at: int, path: str, **params: object) -> rig.Answer:
 
 
 def complete(at: int, path: str, **params: object) -> Any:
-    """Returns the data of the first response without warnings. On a busy machine any node can be silent for a while."""
+    """Returns the data of the first response that is not partial. On a busy machine any node can be silent for a while."""
     def attempt() -> list[Any]:
         answer = post(at, path, **params)
         check(answer.status == 200, answer.text())
-        return [] if "warnings" in answer.json() else [answer.json()["data"]]
+        return [] if "X-Flotilla-Partial" in answer.headers else [answer.json()["data"]]
 
-    return wait_until("a response without warnings", attempt)[0]
+    return wait_until("a complete response", attempt)[0]
 
 
 def values(at: int, query: str, api: str = PROMETHEUS) -> list[float]:

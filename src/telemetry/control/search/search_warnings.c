@@ -28,6 +28,13 @@ static char *add_result_warning(struct search_coordinator_state *run)
     return text;
 }
 
+static const char *describe_failure(enum err failure)
+{
+    return failure == ERR_CLOSED    ? "is not connected"
+           : failure == ERR_TIMEOUT ? "is not responding"
+                                    : "sent an invalid response";
+}
+
 /* If this node is in a minority, the last reports of the other members prove nothing, because
  * those members probably continue to accept data. */
 static void warn_if_member_data_is_missing(struct search_coordinator_state *run,
@@ -42,9 +49,7 @@ static void warn_if_member_data_is_missing(struct search_coordinator_state *run,
                        "node %s %s: replicas on other nodes were read, but %s stored only on that "
                        "node are missing; see flotilla status",
                        search_get_node_name(run->searches->controller.edge, holder->node).text,
-                       holder->failure == ERR_CLOSED    ? "is not connected"
-                       : holder->failure == ERR_TIMEOUT ? "is not responding"
-                                                        : "sent an invalid response",
+                       describe_failure(holder->failure),
                        run->request.dialect == QL_DIALECT_PROMQL ? "samples" : "log entries");
     } else if (holder->has_damage && !run->must_be_complete) {
         (void)snprintf(add_result_warning(run), WARNING_BYTES_MAX,
@@ -52,6 +57,23 @@ static void warn_if_member_data_is_missing(struct search_coordinator_state *run,
                        "read, but log entries may be missing; see flotilla status",
                        search_get_node_name(run->searches->controller.edge, holder->node).text);
     }
+}
+
+/* A member that is cut off still accepts data, and looks like one that has crashed. The result is
+ * not partial, so that one failed node does not block releases and alerts (ADR 0167). */
+static void warn_of_possible_partition(struct search_coordinator_state *run)
+{
+    for (uint8_t i = 0; i < run->members.count; i++) {
+        const struct queried_member *holder = &run->members.holders[i];
+        if (holder->failure != ERR_OK) {
+            (void)snprintf(add_result_warning(run), WARNING_BYTES_MAX,
+                           "node %s %s: replicas on other nodes were read, but if it is still "
+                           "running, the data that it accepts now is missing; see flotilla status",
+                           search_get_node_name(run->searches->controller.edge, holder->node).text,
+                           describe_failure(holder->failure));
+        }
+    }
+    run->result.is_partial = false;
 }
 
 /* `from` and `to` are the time range of the data that the search needs. */
@@ -80,6 +102,9 @@ static void warn_about_members_and_quorum(struct search_coordinator_state *run, 
         /* A lost quorum alone does not make the result partial, because the missing voters may be
          * at feature level 1 and store no logs. */
         run->result.is_partial = run->result.warning_count > 1;
+    }
+    if (!run->result.is_partial) {
+        warn_of_possible_partition(run);
     }
 }
 

@@ -164,6 +164,9 @@ static struct test_search make_test_search(uint32_t node, const char *text, uint
                                              .text_count = 1}};
 }
 
+/* The warning about an unreachable node whose reported data was all read from replicas. */
+static const char IF_RUNNING[] = "if it is still running";
+
 /* Queries until there are so many warnings and this is in them: on a machine that is busy enough
  * any node may be silent. */
 static void search_until_warnings(struct test_search *search, size_t count, const char *warning)
@@ -176,7 +179,7 @@ static void search_until_warnings(struct test_search *search, size_t count, cons
             warnings += *at == '\n' ? 1 : 0;
         }
         if (warnings == count && strstr(search->warnings, warning) != NULL) {
-            assert_int_equal(search->is_partial, count > 0);
+            assert_int_equal(search->is_partial, count > 0 && strcmp(warning, IF_RUNNING) != 0);
             return;
         }
         (void)usleep(50000);
@@ -539,7 +542,10 @@ static bool slow_member_was_waited_for(void)
     wait_done();
     assert_int_equal(slow.err, ERR_OK);
     char *expected = model_expected(&model, MODEL_COUNTS, &slow.question);
-    bool is_so = slow.warnings[0] == '\0' && !slow.is_partial && strcmp(slow.shown, expected) == 0;
+    const bool names_only_the_silent_one =
+        bytes_has_prefix(bytes_of_str(slow.warnings), BYTES_LITERAL("node carol")) &&
+        strchr(slow.warnings, '\n')[1] == '\0';
+    bool is_so = names_only_the_silent_one && !slow.is_partial && strcmp(slow.shown, expected) == 0;
     mem_free(expected);
     mem_free(slow.shown);
     mem_free(later.shown);
@@ -659,13 +665,13 @@ static void wait_for_copies(uint32_t node)
 }
 
 /* Last but one. */
-static void members_that_are_gone_are_named_only_if_data_is_missing(void **state)
+static void members_that_are_gone_make_a_result_partial_only_if_data_is_missing(void **state)
 {
     (void)state;
     wait_for_copies(1);
     close_node(1);
     for (enum model_query query = 0; query < MODEL_QUERIES; query++) {
-        shows_the_model(0, query, 0, "");
+        shows_the_model(0, query, 1, IF_RUNNING);
     }
     close_node(2);
     struct test_search search = make_test_search(0, "{app=\"old\"}", 10);
@@ -709,7 +715,7 @@ int search_nodes_run(void)
         PLAYED(a_cancel_reaches_the_members_and_too_many_searches_are_refused),
         PLAYED(requests_that_make_no_sense_do_no_harm),
         cmocka_unit_test(a_dashboard_with_large_answers_gets_them_all),
-        cmocka_unit_test(members_that_are_gone_are_named_only_if_data_is_missing),
+        cmocka_unit_test(members_that_are_gone_make_a_result_partial_only_if_data_is_missing),
         cmocka_unit_test(a_file_that_somebody_has_removed_is_damage),
     };
     return cmocka_run_group_tests(nodes, start, stop);
