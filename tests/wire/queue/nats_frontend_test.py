@@ -81,7 +81,10 @@ def error(text):
 def operations_and_faults_are_answered_as_clients_know_it():
     headers = b'CONNECT {"verbose":false,"headers":true,"no_responders":true}\r\n'
     block = b"12 13\r\nNATS/1.0\r\n\r\nx\r\n"
+    traced, dry_run = (b"%d %d\r\n%b\r\n" % (len(fields), len(fields), fields) for value in (b"false", b"True")
+                       for fields in [b"NATS/1.0\r\nNats-Trace-Dest: t\r\nNats-Trace-Only: %b\r\n\r\n" % value])
     served = [
+        (headers + b"SUB a 1\r\nHPUB a " + dry_run + b"HPUB a " + traced, b"HMSG a 1 " + traced),
         (b"sub a.* 1\r\npub a.b r 1\r\nx\r\nunsub 1\r\nping\r\n", b"+OK\r\n+OK\r\nMSG a.b 1 r 1\r\nx\r\n+OK\r\nPONG\r\n"),
         (QUIET + b"SUB a 1\r\nSUB b 1\r\nUNSUB 1 2\r\nPUB b 0\r\n\r\n" + b"PUB a 0\r\n\r\n" * 3, b"MSG a 1 0\r\n\r\n" * 2),
         (b'CONNECT {"Verbose":false,"echo":false,"name":null}\r\nSUB a 1\r\nPUB a 0\r\n\r\nPING\r\n', b"PONG\r\n"),

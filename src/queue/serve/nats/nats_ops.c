@@ -294,6 +294,19 @@ static __attribute__((noinline)) void send_no_responders(struct nats_conn *conn,
     broker_deliver_to_client(conn->edge->broker, &conn->client, &none);
 }
 
+/* True for a traced message that its sender does not want delivered (NATS ADR-41). As in
+ * nats-server, Nats-Trace-Only has no effect without Nats-Trace-Dest. */
+static __attribute__((noinline)) bool is_trace_only(struct bytes headers)
+{
+    struct bytes only;
+    struct bytes destination;
+    return natsmsg_find_field(headers, BYTES_LITERAL("Nats-Trace-Only"), &only) &&
+           (bytes_eq_nocase(only, BYTES_LITERAL("true")) ||
+            bytes_eq_nocase(only, BYTES_LITERAL("on")) || bytes_eq_str(only, "1")) &&
+           natsmsg_find_field(headers, BYTES_LITERAL("Nats-Trace-Dest"), &destination) &&
+           destination.len > 0 && !bytes_eq_str(destination, "trace disabled");
+}
+
 static void publish_message(struct nats_conn *conn, struct natsmsg_op *op)
 {
     struct nats_thread_state *edge = conn->edge;
@@ -304,7 +317,7 @@ static void publish_message(struct nats_conn *conn, struct natsmsg_op *op)
     conn->stats.in_bytes += op->headers.len + op->data.len;
     metric_add(&edge->metrics.in_msgs, 1);
     metric_add(&edge->metrics.in_bytes, op->headers.len + op->data.len);
-    if (!validate_publish(conn, op)) {
+    if (!validate_publish(conn, op) || (op->headers.len > 0 && is_trace_only(op->headers))) {
         return;
     }
     if (op->subject.data[0] == '$') {
