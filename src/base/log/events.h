@@ -205,6 +205,9 @@
     X(LOG_ACCESS_CHANGED, "access_changed", INFO,                                                  \
       "A token, policy or role was changed, or ACLs were enabled or disabled. The event names "    \
       "the client and its address.")                                                               \
+    X(LOG_CREDENTIAL_UNENCRYPTED, "credential_unencrypted", WARN,                                  \
+      "A setting that may be a credential is stored unencrypted, also in backups. The event "      \
+      "names the alternative.")                                                                    \
     X(LOG_ACCESS_UNREADABLE, "access_unreadable", ERROR,                                           \
       "The tokens could not be read from the state store. The previous tokens stay in effect.")    \
     X(LOG_TLS_RELOADED, "tls_reloaded", INFO,                                                      \

@@ -194,6 +194,7 @@ def a_claim_that_is_missing_is_not_in_value():
 def kubernetes_reviews_tokens_and_its_secret_is_for_writers():
     issuer = shared["issuer"]
     call("PUT acl/auth-method", {"Name": "pods", "Type": "kubernetes", "Config": issuer.config()})
+    wait_until("the node warns", lambda: "credential_unencrypted auth_method=pods" in shared["nodes"][0].log())
     bind("pods", "service", "${serviceaccount.name}", "serviceaccount.namespace == shop")
     equal([services(login("pods", issuer.pod("shop:" + name))) for name in ("web", "renamed")], [["web"], ["alias"]])
     login("pods", issuer.pod("other:web"), 403)

@@ -74,7 +74,7 @@ static const struct cli_command COMMANDS[] = {
      "An existing rule keeps the settings that have no flag here. To remove one, give it an empty value,\n"
      "as in --receiver '' or --label team=. In a cluster from before feature version 5, the rule\n"
      "keeps only its receiver or webhook.\n",
-     "  flotilla rules set down 'up == 0' --for 1m --webhook https://chat.example/hooks/abc\n"
+     "  flotilla rules set down 'up == 0' --for 1m --receiver pager\n"
      "  flotilla rules set errors 'sum(rate({service_name=\"shop\"} |= \"error\" [5m])) > 1'\n",
      FLAGS_OF(FLAGS_RULE), CLI_ACTION(cli_rules_set, 2, 2)},
     {"rules rm", "NAME", "Remove an alerting rule", "Asks for confirmation on a terminal.\n",

@@ -291,6 +291,11 @@ int cli_rules_set(const struct cli_work *work)
     if (code == CLIENT_OK) {
         cli_warn_of_dropped_receiver(work, stored);
     }
+    if (code == CLIENT_OK && options->webhook != NULL && options->webhook[0] != '\0') {
+        (void)client_fail(&work->client, CLIENT_OK,
+                          "warning: the URL of --webhook is stored unencrypted, also in backups; "
+                          "if it is a credential, use flotilla receivers set and --receiver");
+    }
     if (code == CLIENT_OK && stops_alerting) {
         (void)client_fail(&work->client, CLIENT_OK, "warning: rule %s no longer raises alerts",
                           name);

@@ -9,6 +9,7 @@
 #include "alert_rules/silence.h"
 #include "alerts_api/alerts_api.h"
 #include "clk/clk_now.h"
+#include "log/log.h"
 #include "text/text.h"
 
 struct alert_item_limit_check {
@@ -207,6 +208,7 @@ static enum err encode_put_rule_command(void *context, struct table_txn *txn)
                             "receivers set, and name that receiver in the rule");
     }
     TRY(check_receiver_exists(txn, rule.receiver, put->note));
+    const bool sets_webhook = rule.webhook.len > 0;
     TRY(complete_rule(put, txn, keeps_webhook, language, &rule));
     struct buf labels;
     struct buf annotations;
@@ -224,6 +226,11 @@ static enum err encode_put_rule_command(void *context, struct table_txn *txn)
     buf_done(&labels);
     buf_done(&annotations);
     TRY(err);
+    if (sets_webhook) {
+        log_event(LOG_CREDENTIAL_UNENCRYPTED,
+                  "rule=%.*s field=webhook advice=\"give the URL to flotilla receivers set\"",
+                  BYTES_PRINT(put->request->rest));
+    }
     return alerts_api_check_item_limit(put, txn, ALERT_ITEM_RULE, rule_count_max(level));
 }
 

@@ -5,6 +5,7 @@
  * in Consul's free edition, the type oidc is not supported. */
 #include "consul_acl/consul_acl_auth.h"
 #include "json_in/json_in.h"
+#include "log/log.h"
 #include "text/text.h"
 #include "url_fetch/url_fetch.h"
 
@@ -411,6 +412,12 @@ static void put_method(const struct web_ask *request, struct table_txn *txn)
         struct access_object object;
         json_t *document =
             auth_method_to_acl_object(&method, found == ERR_OK ? &old : NULL, &object);
+        if (!method.is_jwt && access_name_ok(method.name)) {
+            log_event(LOG_CREDENTIAL_UNENCRYPTED,
+                      "auth_method=%.*s field=ServiceAccountJWT advice=\"use an auth method of "
+                      "the type jwt with the public keys of the Kubernetes cluster\"",
+                      BYTES_PRINT(method.name));
+        }
         consul_auth_put_method_or_rule(request, found == ERR_OK, &object, document);
     }
     json_decref(method.root);
