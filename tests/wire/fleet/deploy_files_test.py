@@ -187,8 +187,16 @@ def only_a_container_takes_dotted_names_from_an_env_file() -> None:
 def references_in_env_and_unknown_needs_get_a_warning() -> None:
     error = deploy(project({"flotilla.yaml": {"services": {"users": {"run": "x"}, "shop": {
         "run": "x", "needs": ["users", "usres", "queue:ORDERS"], "env": {"SERVER_PORT": "${PORT}", "PASSWORD": "pa$word"}}}}}), "--check").stderr
-    check("env.SERVER_PORT contains $PORT" in error and "PASSWORD" not in error, error)
+    check("env.SERVER_PORT contains $PORT" in error and "PASSWORD contains" not in error, error)
     check(error.count('"needs"') == 1 and '"usres"' in error and 'did you mean "users"' in error, error)
+
+
+def plain_passwords_get_a_warning() -> None:
+    env = {"DB_PASSWORD": "hunter2", "DB_URL": "postgres://shop:hunter2@db/shop", "USE_TOKEN": "false", "JWT_SECRET": "/run/jwt"}
+    service = {"name": "shop", "build": {"context": ".", "args": {"NPM_TOKEN": "hunter2"}}, "env": env, "env_file": ".env"}
+    error = deploy(project({"flotilla.yaml": service, "Dockerfile": "FROM scratch", ".env": "SMTP_PASS=hunter2"}), "--check").stderr
+    check("env of shop may have a password in SMTP_PASS, DB_PASSWORD, DB_URL, which" in error, error)
+    check("build.args of shop may have a password in NPM_TOKEN, which" in error and "hunter2" not in error, error)
 
 
 def a_release_shows_its_image_and_hides_its_build_arguments() -> None:
@@ -304,7 +312,7 @@ def a_change_uploads_little_and_gives_one_newer_time_on_all_nodes() -> None:
 CASES = [a_secret_is_generated_once, services_start_in_order_and_a_failure_stops_only_those_after_it, nothing_waits_for_a_monitoring_period_or_an_unrelated_canary,
          a_mistake_in_any_service_deploys_none, check_needs_no_node_and_prints_a_file_that_means_the_same,
          a_service_is_the_same_release_alone_and_among_several, env_files_are_read_as_people_write_them,
-         references_in_env_and_unknown_needs_get_a_warning, secret_and_git_ignored_files_are_named_and_still_packed,
+         references_in_env_and_unknown_needs_get_a_warning, plain_passwords_get_a_warning, secret_and_git_ignored_files_are_named_and_still_packed,
          an_unchanged_service_is_awaited_until_it_is_ready, only_a_container_takes_dotted_names_from_an_env_file,
          a_release_shows_its_image_and_hides_its_build_arguments, a_change_uploads_little_and_gives_one_newer_time_on_all_nodes,
          gitignore_keeps_secrets_out_and_include_brings_build_output_in, private_paths_get_404_from_the_first_canary_on,

@@ -1,9 +1,11 @@
 /* Prints the warnings of `flotilla deploy`. No warning changes the exit code. */
+#include "bytes/buf_local.h"
 #include "fleet_cli/cli_deploy.h"
 #include "gateway_cli/gateway_cli.h"
 #include "json_in/json_in.h"
 #include "level/level.h"
 #include "manifest/manifest_env.h"
+#include "manifest/manifest_password.h"
 #include "registry/registry.h"
 #include "route/route.h"
 #include "secret_text/secret_text.h"
@@ -362,6 +364,23 @@ static void warn_of_published_credentials(const struct client *client, const str
     }
 }
 
+static void warn_of_plain_passwords(const struct deploy_service_definition *s, const char *key,
+                                    const struct shape_list *variables, const char *advice)
+{
+    BUF_LOCAL(names, SIZE_MAX);
+    for (uint32_t i = 0; i < variables->count; i++) {
+        if (manifest_variable_has_plain_password(&variables->at[i])) {
+            CHECK_OK(buf_printf(&names, "%.*s, ", BYTES_PRINT(variables->at[i].name)));
+        }
+    }
+    if (names.len > 0) {
+        (void)client_fail(&s->work.client, CLIENT_OK,
+                          "warning: %s of %s may have a password in %.*swhich is stored "
+                          "unencrypted with the release; %s",
+                          key, s->name, BYTES_PRINT(buf_bytes(&names)), advice);
+    }
+}
+
 /* A node tells a process's packets and DNS queries from others by the process's user. */
 static void warn_of_gaps_in_isolation(const struct deploy_service_definition *s)
 {
@@ -404,6 +423,10 @@ void cli_deploy_warn_of_settings(const struct deploy_command *d,
     warn_of_literal_references(&s->work.client, "build.args", &s->manifest.build.args);
     warn_of_literal_references(&s->work.client, "meta", &s->manifest.meta);
     warn_of_published_credentials(&s->work.client, &s->manifest);
+    warn_of_plain_passwords(s, "env", &s->manifest.env,
+                            "use flotilla secret set PATH, and write secret:PATH instead");
+    warn_of_plain_passwords(s, "build.args", &s->manifest.build.args,
+                            "build with the builder's --secret, and deploy that image");
     warn_of_unknown_needs(d, s);
     warn_of_gaps_in_isolation(s);
     cli_deploy_warn_of_spring_overrides(d, s);

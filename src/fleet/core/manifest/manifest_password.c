@@ -2,10 +2,17 @@
 #include "manifest/manifest_password.h"
 
 #include "check/check.h"
+#include "secret_text/secret_text.h"
 
 enum {
-    PASSWORD_BYTES_MIN = 9,
+    PASSWORD_BYTES_MIN = 6, /* longer than "false" */
+    MASKED_BYTES_MIN = 9,
     LIST_BYTES_MAX = 64 * 1024
+};
+
+struct findings {
+    bool has_password;   /* also one that is too ordinary to mask */
+    struct buf *to_mask; /* may be NULL */
 };
 
 /* Like strspn if `is_in_set` is true, and like strcspn otherwise. */
@@ -35,17 +42,22 @@ static bool is_password_name(struct bytes name)
 }
 
 /* Skips references, paths and options, which only stand where a password could. */
-static void add_password(struct bytes value, struct buf *list)
+static void add_password(struct bytes value, struct findings *found)
 {
-    if (value.len >= PASSWORD_BYTES_MIN && value.len < list->max - list->len &&
-        count_leading(value, "abcdefghijklmnopqrstuvwxyz-_", true) < value.len &&
-        count_leading(value, "$/-", true) == 0 && !bytes_has_prefix(value, MANIFEST_SECRET)) {
+    struct buf *list = found->to_mask;
+    if (value.len < PASSWORD_BYTES_MIN || count_leading(value, "$/-", true) > 0 ||
+        bytes_has_prefix(value, MANIFEST_SECRET)) {
+        return;
+    }
+    found->has_password |= !secret_text_needs_expansion(value);
+    if (list != NULL && value.len >= MASKED_BYTES_MIN && value.len < list->max - list->len &&
+        count_leading(value, "abcdefghijklmnopqrstuvwxyz-_", true) < value.len) {
         CHECK_OK(buf_append(list, value));
         CHECK_OK(buf_append(list, BYTES_LITERAL("\n")));
     }
 }
 
-static void add_password_of_url(struct bytes word, struct buf *list)
+static void add_password_of_url(struct bytes word, struct findings *found)
 {
     const struct bytes after_scheme = bytes_from(word, bytes_find(word, '/'));
     if (bytes_has_prefix(after_scheme, BYTES_LITERAL("//"))) {
@@ -54,14 +66,14 @@ static void add_password_of_url(struct bytes word, struct buf *list)
         const size_t colon = bytes_find(authority, ':');
         const size_t at = bytes_find(authority, '@');
         if (colon < at && at < authority.len) {
-            add_password(bytes_from(bytes_of(authority.data, at), colon + 1), list);
+            add_password(bytes_from(bytes_of(authority.data, at), colon + 1), found);
         }
     }
 }
 
 /* Searches a command line, a URL or a connection string. `*follows_option` says whether the
  * previous word was an option such as --password, also across calls. */
-static void add_passwords_in_text(struct bytes text, bool *follows_option, struct buf *list)
+static void add_passwords_in_text(struct bytes text, bool *follows_option, struct findings *found)
 {
     static const char SEPARATORS[] = " \t\n\"'&;?";
     while ((text = bytes_from(text, count_leading(text, SEPARATORS, true))).len > 0) {
@@ -69,34 +81,46 @@ static void add_passwords_in_text(struct bytes text, bool *follows_option, struc
         const size_t equals = bytes_find(word, '=');
         const bool is_named = is_password_name(bytes_of(word.data, equals));
         if (*follows_option) {
-            add_password(word, list);
+            add_password(word, found);
         } else if (is_named && equals < word.len) {
-            add_password(bytes_from(word, equals + 1), list);
+            add_password(bytes_from(word, equals + 1), found);
         } else {
-            add_password_of_url(word, list);
+            add_password_of_url(word, found);
         }
         *follows_option = is_named && equals + 1 >= word.len && word.data[0] == '-';
         text = bytes_from(text, word.len);
     }
 }
 
+static void add_passwords_of_variable(const struct shape_item *variable, struct findings *found)
+{
+    if (is_password_name(variable->name)) {
+        add_password(variable->text, found);
+    } else {
+        add_passwords_in_text(variable->text, &(bool){false}, found);
+    }
+}
+
+bool manifest_variable_has_plain_password(const struct shape_item *variable)
+{
+    struct findings found = {.to_mask = NULL};
+    add_passwords_of_variable(variable, &found);
+    return found.has_password;
+}
+
 void manifest_list_plain_passwords(const struct manifest *manifest, struct buf *ret_list)
 {
     const struct shape_list commands[] = {manifest->container.entrypoint, manifest->container.args};
+    struct findings found = {.to_mask = ret_list};
     bool follows_option = false;
     buf_init(ret_list, LIST_BYTES_MAX);
     for (size_t k = 0; k < COUNT_OF(commands); k++) {
         for (uint32_t i = 0; i < commands[k].count; i++) {
-            add_passwords_in_text(commands[k].at[i].name, &follows_option, ret_list);
+            add_passwords_in_text(commands[k].at[i].name, &follows_option, &found);
         }
     }
-    add_passwords_in_text(manifest->run, &(bool){false}, ret_list);
+    add_passwords_in_text(manifest->run, &(bool){false}, &found);
     for (uint32_t i = 0; i < manifest->env.count; i++) {
-        const struct shape_item *variable = &manifest->env.at[i];
-        if (is_password_name(variable->name)) {
-            add_password(variable->text, ret_list);
-        } else {
-            add_passwords_in_text(variable->text, &(bool){false}, ret_list);
-        }
+        add_passwords_of_variable(&manifest->env.at[i], &found);
     }
 }

@@ -1,5 +1,5 @@
-/* Finds the passwords that a service file has as plain text, so that they can be masked in the
- * service's output and telemetry like stored secrets. */
+/* Finds the passwords that a service file has as plain text, so that `deploy` can warn of
+ * them, and they can be masked in the service's output and telemetry like stored secrets. */
 #ifndef MANIFEST_MANIFEST_PASSWORD_H
 #define MANIFEST_MANIFEST_PASSWORD_H
 
@@ -11,5 +11,8 @@
  * are left out, because masking "postgres" would garble logs and merge series. The list must fit
  * into one environment variable, so it ends at 64 KiB. */
 void manifest_list_plain_passwords(const struct manifest *manifest, struct buf *ret_list);
+
+/* True if an entry of `env` or `build.args` has such a password, even an ordinary word. */
+bool manifest_variable_has_plain_password(const struct shape_item *variable);
 
 #endif
