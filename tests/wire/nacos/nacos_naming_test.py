@@ -176,6 +176,8 @@ def an_operators_update_outlasts_registrations() -> None:
     with Client(PORT) as client:
         check(http(PORT, "PUT", "/v1/ns/instance", address).status == 404, "an unknown instance was updated")
         register(client, "tuned", instance(1, metadata={"a": "1", "b": "1"}))
+        # The node limits the rate of its warnings.
+        wait_until("a warning", lambda: http_ok(PORT, "PUT", "instance", **address, healthy="false") and "healthy in an update" in NODE.log(), 30, 0.2)
         http_ok(PORT, "PUT", "instance", **address, weight=3, metadata='{"b": "2"}')
         register(client, "tuned", instance(1, metadata={"a": "3", "b": "3"}))
         check((hosts(client, "tuned")[1]["weight"], hosts(client, "tuned")[1]["metadata"]) == (3, {"a": "3", "b": "2"}), "the update was lost")

@@ -332,6 +332,10 @@ static enum err plan_update(void *context, struct table_txn *txn)
     if (nacos_param(call, "metadata").len > 0) {
         updated.operator_meta = plan->instance.meta;
     }
+    /* Nacos does not apply it either. The Go SDK always sends it, so it cannot be an error. */
+    if (nacos_param(call, "healthy").len > 0 && plan->instance.is_healthy != updated.is_healthy) {
+        nacos_warn_unsupported(call, BYTES_LITERAL("healthy in an update; use enabled"));
+    }
     return add_registration(plan, &updated, true);
 }
 
