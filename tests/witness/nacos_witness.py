@@ -24,7 +24,8 @@ sys.path.insert(0, str(HERE.parent / "lib"))
 import nacos_rig  # noqa: E402
 import rig  # noqa: E402
 from child import die_with_parent  # noqa: E402
-from production import DOMAIN, Production, missing_requirement  # noqa: E402
+from nacos_rig import Json  # noqa: E402
+from production import DOMAIN, Machine, Production, missing_requirement  # noqa: E402
 from rig import check, wait_until  # noqa: E402
 
 PROGRAM, FOLDER = os.path.abspath(sys.argv[1]), pathlib.Path(sys.argv[2]).resolve()
@@ -160,15 +161,15 @@ def no_sdk_loses_an_instance_or_a_change_when_any_node_is_killed() -> None:
 
 
 @contextlib.contextmanager
-def calling(site: Production, path: str) -> Iterator[collections.Counter[str]]:
-    """Calls the path about ten times a second, and counts the responses."""
+def calling(site: Production, at: Machine, path: str) -> Iterator[collections.Counter[str]]:
+    """Calls the path at a machine's gateway about ten times a second, and counts the responses."""
     seen: collections.Counter[str] = collections.Counter()
     ended = threading.Event()
 
     def call() -> None:
         while not ended.wait(0.1):
             try:
-                answer = site.visit(f"https://{DOMAIN}{path}")
+                answer = site.visit(f"https://{DOMAIN}{path}", at)
                 seen[answer.text() if answer.status == 200 else f"status {answer.status}"] += 1
             except OSError as error:
                 seen[repr(error)] += 1
@@ -183,7 +184,7 @@ def calling(site: Production, path: str) -> Iterator[collections.Counter[str]]:
         print(f"# {path}: {dict(seen)}", flush=True)
 
 
-def spring_and_dubbo_refresh_and_are_released_without_a_failed_call() -> str | None:
+def spring_and_dubbo_fail_no_call_in_a_release_or_when_a_node_is_killed() -> str | None:
     if reason := missing_requirement():
         return reason
     shutil.copytree(HERE / "nacos/spring", FOLDER / "spring", dirs_exist_ok=True)
@@ -196,26 +197,47 @@ def spring_and_dubbo_refresh_and_are_released_without_a_failed_call() -> str | N
         def wait_response(path: str, text: str) -> None:
             wait_until(f"{path} gives {text}", lambda: site.certificate_serial(DOMAIN) and site.visit(f"https://{DOMAIN}{path}").text() == text, LIMIT_S, 0.5)
 
+        def greet(text: str, release: int) -> None:
+            """Changes the documents of both services, and waits until both have refreshed."""
+            for name, path in ("greeter", "/http"), ("caller", "/greeting"):
+                site.flotilla("kv", "put", f"shop/{DOCUMENTS}/{name}.properties", f"greeting={text}")
+                wait_response(path, f"{text} {release if name == 'greeter' else 1}")
+
+        def instances(name: str) -> list[Json]:
+            return [one for one in site.leader().api(f"/v1/fleet/services/{name}")["instances"] if one["alive"] and one["node_state"] == "alive"]
+
+        def release_under_load(number: int, text: str) -> None:
+            with calling(site, site.running()[0], "/http") as over_http, calling(site, site.running()[0], "/dubbo") as over_dubbo:
+                deploy(number)
+                wait_until("only the new release runs", lambda: {one["release"] for one in instances("greeter")} == {number}, LIMIT_S, 1)
+            both = {str(number - 1), str(number)}
+            check(set(over_http) == {f"{text} {one}" for one in both} and set(over_dubbo) == both, "a call has failed, or a release got no calls")
+
         site.operator.write("shop/app/app.jar", jar.read_bytes())
         for name in ("greeter", "caller"):
             site.flotilla("kv", "put", f"shop/{DOCUMENTS}/{name}.properties", "greeting=hello")
         deploy(1)
         for path, text in ("/greeting", "hello 1"), ("/http", "hello 1"), ("/dubbo", "1"):
             wait_response(path, text)
-        for name, path in ("greeter", "/http"), ("caller", "/greeting"):
-            site.flotilla("kv", "put", f"shop/{DOCUMENTS}/{name}.properties", "greeting=hi")
-            wait_response(path, "hi 1")
+        greet("hi", 1)
+        release_under_load(2, "hi")
 
-        with calling(site, "/http") as over_http, calling(site, "/dubbo") as over_dubbo:
-            deploy(2)
-            wait_until("only the new release runs", lambda: {
-                one["release"] for one in site.leader().api("/v1/fleet/services/greeter")["instances"] if one["alive"]} == {2}, LIMIT_S, 1)
-        check(set(over_http) == {"hi 1", "hi 2"} and set(over_dubbo) == {"1", "2"}, "a call has failed, or a release got no calls")
+        for machine, other in zip(site.machines, site.machines[1:] + site.machines[:1]):
+            with calling(site, other, "/http") as over_http, calling(site, other, "/dubbo") as over_dubbo:
+                machine.run("systemctl", "kill", "--kill-whom=main", "--signal=KILL", "flotilla")
+                time.sleep(OUTAGE_S)  # the claim is that nothing happens
+            check(len(over_http) == 1 and set(over_dubbo) == {"2"}, f"a call has failed after the node of {machine} was killed")
+            greet(machine.name, 2)
+
+        site.machine_of(instances("greeter")[0]["node_id"]).power_off()
+        wait_response("/dubbo", "2")
+        greet("bye", 2)
+        release_under_load(3, "bye")
         for name in ("greeter", "caller"):
             check("Permission denied" not in site.flotilla("logs", name, "--limit", 5000), f"{name} lacks a permission")
     return None
 
 
 if __name__ == "__main__":
-    CASES = [no_sdk_loses_an_instance_or_a_change_when_any_node_is_killed, spring_and_dubbo_refresh_and_are_released_without_a_failed_call]
+    CASES = [no_sdk_loses_an_instance_or_a_change_when_any_node_is_killed, spring_and_dubbo_fail_no_call_in_a_release_or_when_a_node_is_killed]
     sys.exit(rig.run_cases([case for case in CASES if not sys.argv[3:] or case.__name__ in sys.argv[3:]]))
