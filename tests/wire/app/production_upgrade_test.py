@@ -39,7 +39,7 @@ def services_keep_running_and_only_their_shims_stay_old() -> None:
     site.operator.run("rm", BINARY)
     site.operator.write(BINARY, pathlib.Path(PROGRAM).read_bytes(), 0o755)
     notes = " ".join(site.flotilla("cluster", "upgrade", "--dry-run").split())
-    has(notes, "at feature version 4", "run flotilla cluster up --encrypt", "certificates: off", "nothing was changed")
+    has(notes, "at feature version 4", "run flotilla cluster up --encrypt", "only with --keep", "nothing was changed")
     for text in ("backups schedule", "guard_lifted", "--metrics-disk", "`", "]("):  # no volumes, no guards, no older version, no Markdown
         check(text not in notes, notes)
     # Without the context's token, the command cannot tell what the cluster uses.

@@ -120,7 +120,7 @@ def an_upgraded_cluster_replaces_rules_and_labels_alerts_as_before() -> None:
         node.directory = released.unpack(upgraded.root, released.SECOND)[0]
         node.start()
         wait_until("the level rises", lambda: rig.ask(node.http, "PUT", "/v1/flotilla/level", '{"raise": true}').status == 200)
-        for flags in (("--for", "2m", "--label", "team=a", "--webhook", webhook.url("/deep")), ()):
+        for flags in (("--for", "2m", "--label", "team=a"), ("--webhook", webhook.url("/deep"))):
             rules_rig.command(PROGRAM, node, "rules", "set", "deep", "depth > 5", "--every", "200ms", *flags)
         deep = rules_rig.rules(node)["deep"]
         check((deep["for"], deep["labels"]) == ("0s", {}), deep)

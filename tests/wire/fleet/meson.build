@@ -23,6 +23,7 @@ rows = {
   'wire_image': {'tags': ['released'], 'timeout': 1200},
   'wire_isolated_project': {},
   'wire_isolation': {'tags': ['released'], 'timeout': 600},
+  'wire_older_cluster': {},
   'wire_lockout': {},
   'wire_mixed_versions': {'tags': ['released'], 'timeout': 1200},
   'wire_mounts': {'timeout': 400},

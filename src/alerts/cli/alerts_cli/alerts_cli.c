@@ -72,8 +72,8 @@ static const struct cli_command COMMANDS[] = {
      "The rule fires when QUERY (LogQL or PromQL) returns a result. Alerts appear in flotilla status\n"
      "and are sent to the rule's receiver or webhook. See docs/guides/alerts.md.\n"
      "An existing rule keeps the settings that have no flag here. To remove one, give it an empty value,\n"
-     "as in --receiver '' or --label team=. In a cluster from before feature version 5, the rule\n"
-     "keeps only its receiver or webhook.\n",
+     "as in --receiver '' or --label team=. In a cluster from before feature version 5, the command\n"
+     "replaces the whole rule.\n",
      "  flotilla rules set down 'up == 0' --for 1m --receiver pager\n"
      "  flotilla rules set errors 'sum(rate({service_name=\"shop\"} |= \"error\" [5m])) > 1'\n",
      FLAGS_OF(FLAGS_RULE), CLI_ACTION(cli_rules_set, 2, 2)},

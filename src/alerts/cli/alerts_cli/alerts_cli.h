@@ -68,8 +68,9 @@ int cli_alerts_read_pages(const struct cli_work *work, const char *target, bool 
 /* Returns the rule or receiver with this name in the array `rows`, or NULL. */
 const json_t *cli_alerts_find_named(const json_t *rows, const char *name);
 /* Warns if --receiver or --webhook replaces the destination of the rule `stored`, which may be
- * NULL. */
-void cli_warn_of_dropped_receiver(const struct cli_work *work, const json_t *stored);
+ * NULL. If the rule `is_replaced` as a whole, the absence of both flags does that too. */
+void cli_warn_of_dropped_receiver(const struct cli_work *work, const json_t *stored,
+                                  bool is_replaced);
 
 /* Chooses the names of imported rules, so that a rule replaces its earlier version and no other. */
 struct cli_rule_names {

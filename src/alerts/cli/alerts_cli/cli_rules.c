@@ -2,8 +2,8 @@
  * fires when it returns a result. */
 #include "alert_rules/rule.h"
 #include "alerts_cli/alerts_cli.h"
+#include "client/client_origin.h"
 #include "json_in/json_in.h"
-#include "level/level.h"
 #include "text/text.h"
 
 #include <stdio.h>
@@ -230,13 +230,14 @@ static int put_rule(const struct cli_work *work, const json_t *stored)
     return code;
 }
 
-void cli_warn_of_dropped_receiver(const struct cli_work *work, const json_t *stored)
+void cli_warn_of_dropped_receiver(const struct cli_work *work, const json_t *stored,
+                                  bool is_replaced)
 {
     const struct alerts_cli_options *options = alerts_cli_options_of(work);
     const char *name = client_text(stored, "name");
     const char *receiver = client_text(stored, "receiver");
     const char *webhook = client_text(stored, "webhook_host");
-    if (options->receiver == NULL && options->webhook == NULL) {
+    if (!is_replaced && options->receiver == NULL && options->webhook == NULL) {
         return;
     }
     if (receiver[0] != '\0' &&
@@ -260,36 +261,21 @@ const json_t *cli_alerts_find_named(const json_t *rows, const char *name)
     return NULL;
 }
 
-/* Replaces the rule `stored`, which may be NULL. The scripts of a cluster from before feature level
- * 5 rely on a missing flag to reset its setting, so only the destination of the alerts is kept. */
-static int replace_rule(const struct cli_work *work, const json_t *stored)
-{
-    json_t *status = NULL;
-    if (stored != NULL) {
-        CLIENT_TRY(client_json(&work->client, BYTES_LITERAL("/v1/flotilla/status"), &status));
-    }
-    const bool keeps_all = client_number(json_object_get(status, "level"), "origin") >= LEVEL_FIFTH;
-    json_t *destination = json_pack("{ss ss}", "receiver", client_text(stored, "receiver"),
-                                    "webhook_host", client_text(stored, "webhook_host"));
-    const int code = put_rule(work, keeps_all ? stored : destination);
-    json_decref(destination);
-    json_decref(status);
-    return code;
-}
-
 int cli_rules_set(const struct cli_work *work)
 {
     const struct alerts_cli_options *options = alerts_cli_options_of(work);
     const char *name = work->words.at[0];
     json_t *all = NULL;
+    bool is_replaced = false;
+    CLIENT_TRY(client_is_older_cluster(&work->client, &is_replaced));
     CLIENT_TRY(cli_alerts_read_pages(work, "/v1/flotilla/rules?limit_alerts=0", false, &all));
     const json_t *stored = cli_alerts_find_named(json_object_get(all, "rules"), name);
     /* A recording rule cannot have the settings of an alert. */
     const bool stops_alerting = stored != NULL && client_text(stored, "record")[0] == '\0' &&
                                 options->record != NULL && options->record[0] != '\0';
-    const int code = replace_rule(work, stops_alerting ? NULL : stored);
+    const int code = put_rule(work, stops_alerting || is_replaced ? NULL : stored);
     if (code == CLIENT_OK) {
-        cli_warn_of_dropped_receiver(work, stored);
+        cli_warn_of_dropped_receiver(work, stored, is_replaced);
     }
     if (code == CLIENT_OK && options->webhook != NULL && options->webhook[0] != '\0') {
         (void)client_fail(&work->client, CLIENT_OK,

@@ -1,5 +1,6 @@
 /* Implements `flotilla rules import`, which creates rules from Prometheus and Loki rule files. */
 #include "alerts_cli/alerts_cli.h"
+#include "client/client_origin.h"
 #include "file/file.h"
 #include "grid/grid.h"
 #include "json_in/json_in.h"
@@ -26,8 +27,9 @@ struct rule_import {
     const struct cli_work *work;
     const char *path;
     json_t *files; /* maps the identity of each file to its path, in the order of the import */
-    json_t *directories;  /* an object with a key for the identity of each directory */
-    const json_t *stored; /* the rules before the import */
+    json_t *directories;     /* an object with a key for the identity of each directory */
+    const json_t *stored;    /* the rules before the import */
+    bool replaces_receivers; /* the cluster is from before feature level 5 */
     struct cli_rule_names names;
     json_t *report; /* an array with an object for each rule and each problem */
     size_t imported;
@@ -78,8 +80,8 @@ static char *body_with_stored_receiver(const struct rule_import *import, const c
                                        json_t *rule)
 {
     const json_t *stored = cli_alerts_find_named(import->stored, name);
-    cli_warn_of_dropped_receiver(import->work, stored);
-    if (alerts_cli_options_of(import->work)->receiver != NULL ||
+    cli_warn_of_dropped_receiver(import->work, stored, import->replaces_receivers);
+    if (import->replaces_receivers || alerts_cli_options_of(import->work)->receiver != NULL ||
         client_text(rule, "record")[0] != '\0') {
         return NULL;
     }
@@ -295,6 +297,7 @@ int cli_rules_import(const struct cli_work *work)
                                  .work = work};
     json_t *stored = NULL;
     CLIENT_TRY(configure_rule_reader(work, &import.reader));
+    CLIENT_TRY(client_is_older_cluster(&work->client, &import.replaces_receivers));
     CLIENT_TRY(cli_alerts_read_pages(work, "/v1/flotilla/rules?limit_alerts=0", false, &stored));
     import.report = json_array();
     import.files = json_object();

@@ -48,16 +48,14 @@ static const struct note {
     const char *step;
 } NOTES[] = {
     {.heading = "From feature version 4 or lower", .level = LEVEL_FOURTH},
-    NOTE(SERVICES, "Services that ran as the node's user by mistake are [restarted in isolation](deployments.md#isolation), or listed as `services_not_isolated`", "If one needs that user's files, deploy it with `user: flotilla` first. Replace [exposed secrets](deployments.md#exposed-secrets)"),
+    NOTE(SERVICES, "Services that ran as the node's user by mistake are [restarted in isolation](deployments.md#isolation), or listed as `services_not_isolated`", "Replace [exposed secrets](deployments.md#exposed-secrets). Only a service with `user: flotilla` can still read that user's files"),
     NOTE(SERVICES, "Service traffic stays unencrypted", "At feature version 5, run `flotilla cluster up --encrypt`"),
     NOTE(SERVICES, "The first instance that starts at feature version 5 closes its node's relayed TCP connections once", "To choose the time, run `flotilla members level --keep`"),
-    NOTE(SERVICES, "The URL of a service at a database's port [does not begin with `http`](../reference/service-file.md#dependencies)", "Add `protocol: http` to an HTTP service at such a port"),
-    NOTE(SERVICES, "New releases expand [references in `env`](../reference/service-file.md#references-in-env), such as `${secret:PATH}`", "To pass such text literally, begin it with `$$`"),
-    NOTE(SERVICES, "`queue:` in `needs` [grants no unrelated subjects](deployments.md#service-identity), and `key:` only the service's own Consul sessions", "Add `subject:` entries for subjects that a service adds to its stream"),
+    NOTE(SERVICES, "`queue:` and `key:` in `needs` [no longer reach](deployments.md#service-identity) the subjects and locks of other clients", "Nothing. A rejected request names the cause"),
     NOTE(VOLUMES, "The upgrade schedules no [backups](backups.md), and a volume without one is listed as a problem", "At feature version 5, run `flotilla backups schedule`"),
     NOTE(VOLUMES, "A backup fails if any stage of its [dump's pipeline](backups.md#make-databases-consistent) fails. Earlier versions cannot read the backups of feature version 5", "Check the first backup after the upgrade"),
-    NOTE(GUARDS, "A narrower route's guard still lifts [guards of other kinds](../reference/gateway.md#combined-guards), which is listed as `guard_lifted`", "Set `guards: combine` or `guards: replace` in the gateway file"),
-    NOTE(ALWAYS, "`gateway apply` keeps `certificates`. `route add`, `backup` and `offsite schedule` keep the settings that they are not given, and a rule keeps its receiver", "Turn a setting off explicitly, as in `certificates: off` or `--logs=false`"),
+    NOTE(GUARDS, "A narrower route's guard still lifts [guards of other kinds](../reference/gateway.md#combined-guards), which is listed as `guard_lifted`", "Nothing. `guards: combine` or `guards: replace` in the gateway file ends the problem"),
+    NOTE(ALWAYS, "`backup` and `offsite schedule` shorten the retention only with `--keep`. `gateway apply` [keeps the certificates](../reference/gateway-file.md#certificates) of `cluster up`, and `route add` keeps `private_paths`, and `scheme` beside `auth`", "Nothing. The commands say what they keep"),
     NOTE(ALWAYS, "Read-only tokens get [placeholders](access-control.md#what-viewers-see) for commands and header values. Older deploy contexts can still use the key `user`", "Replace the contexts that `flotilla doctor` names. For a [private API](access-control.md#private-api), set `network.private_api` to 1"),
 
     {.heading = "From feature version 3 or lower", .level = LEVEL_THIRD},

@@ -76,7 +76,8 @@ static const struct cli_command COMMANDS[] = {
     {"offsite schedule", "FILE", "Let the cluster take a backup now and then on a schedule",
      "The cluster stores FILE as an encrypted secret that no service can use. With ACLs, the command\n"
      "requires a token with acl = write and fleet = write. Every voter needs the package restic.\n"
-     "Settings without a flag keep their values. --logs=false stops including logs.\n",
+     "Settings without a flag keep their values. --logs=false stops including logs. In a cluster from\n"
+     "before feature version 5, --cron and --logs return to their defaults.\n",
      "  flotilla offsite schedule backup.key\n"
      "  flotilla offsite schedule backup.key --cron @hourly --keep 72 --logs\n",
      FLAGS_OF(FLAGS_SCHEDULE), CLI_PRIVILEGED_ACTION(run_schedule, 1, 1)},
@@ -122,6 +123,6 @@ static const struct cli_topic TOPIC = {"offsite", "Off-site backups",
 
 const struct cli_table OFFSITE_CLI = {
     .topics = {&TOPIC},
-    CLI_OPTIONS(offsite_options, .config = LOCAL_NODE_SETTINGS, .nodes = 1, .wait_s = 900, .idle_timeout_s = 3600)};
+    CLI_OPTIONS(offsite_options, .config = LOCAL_NODE_SETTINGS, .nodes = 1, .wait_s = 900, .idle_timeout_s = 3600, .is_released_command = true)};
 
 /* clang-format on */

@@ -1,6 +1,7 @@
 /* Implements the short commands of a repository: its schedule, its list and its verification. */
 #include "offsite/offsite.h"
 
+#include "client/client_origin.h"
 #include "cron/cron.h"
 #include "fleet_cli/fleet_cli.h"
 #include "grid/grid.h"
@@ -179,7 +180,8 @@ static int use_cluster_location(struct offsite_command_context *o)
                            bytes_of_str(offsite_new_password(o)));
 }
 
-/* Settings without a flag keep their values. */
+/* Settings without a flag keep their values. In a cluster from before feature level 5, `offsite
+ * schedule` resets them, except for the retention, because that would delete backups. */
 int offsite_set_schedule(struct offsite_command_context *o)
 {
     const struct offsite_options *options = o->options;
@@ -196,20 +198,26 @@ int offsite_set_schedule(struct offsite_command_context *o)
     CLIENT_TRY(o->arg_count > 0 || offsite_is_cluster_location(o)
                    ? use_cluster_location(o)
                    : offsite_list_snapshots_by_tag(o, OFFSITE_TAG, &backups));
+    bool resets = false;
+    CLIENT_TRY(options->is_released_command ? client_is_older_cluster(o->client, &resets)
+                                            : CLIENT_OK);
     if (schedule == NULL) {
-        schedule = client_text(status, "schedule");
+        schedule = resets ? "" : client_text(status, "schedule");
     }
     const uint64_t retention = current_retention(status, backups);
     uint64_t keep = options->keep > 0 ? options->keep : client_number(status, "keep");
     if (keep == 0) {
         keep = max_u64(retention, OFFSITE_KEEP_DEFAULT);
     }
-    const bool logs =
-        has_logs_flag(o->work->call) ? options->logs : json_member_is_true(status, "logs");
+    const bool logs = resets || has_logs_flag(o->work->call) ? options->logs
+                                                             : json_member_is_true(status, "logs");
     json_t *settings = offsite_keep_json_until_exit(
         o, json_pack("{s:s,s:I,s:b}", "schedule",
                      schedule[0] != '\0' ? schedule : OFFSITE_SCHEDULE_DEFAULT, "keep",
                      (json_int_t)min_u64(keep, UINT32_MAX), "logs", logs));
+    if (resets && options->keep == 0 && keep != OFFSITE_KEEP_DEFAULT) {
+        offsite_print("The retention stays, because only --keep changes it.");
+    }
     warn_of_weaker_schedule(o, status, settings, retention);
     return offsite_put_schedule(o, settings);
 }

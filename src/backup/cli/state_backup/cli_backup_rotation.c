@@ -182,6 +182,9 @@ static int save_and_rotate_backups(const struct backup_dir *dir,
                                        "older backup was deleted"),
                            "correct the problem above, and run the backup again");
     }
+    if (code == CLIENT_OK && options->keep == CLI_NOT_GIVEN && keep > KEEP_DEFAULT) {
+        (void)printf("Without --keep, the directory keeps as many backups as it had.\n");
+    }
     if (code == CLIENT_OK) {
         /* Another program may have moved backups away meanwhile. Those do not count as kept. */
         list_backup_files(dir, DATED_NAMES, &backups);

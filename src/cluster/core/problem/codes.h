@@ -347,7 +347,7 @@
       "The last off-site backup has failed",                                                       \
       "{detail} (last success: {succeeded})",                                                      \
       "Run \"flotilla offsite status\". The cluster tries again within an hour, or at once after " \
-      "\"flotilla offsite schedule\".")                                                            \
+      "\"flotilla backups schedule\".")                                                            \
     X(PROBLEM_BACKUP_OVERDUE, "backup_overdue", CLUSTER, CRITICAL, 0, AFTER_QUORUM,                \
       "The off-site backup is {late_ms} overdue",                                                  \
       "No backup has succeeded since the scheduled time (last success: {succeeded}).",             \

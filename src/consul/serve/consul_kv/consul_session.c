@@ -5,6 +5,7 @@
 #include "text/text.h"
 
 #include "consul_common/consul_state.h"
+#include "consul_kv/consul_session_access_priv.h"
 #include "json_in/json_in.h"
 #include "level/level.h"
 #include "lock/lock.h"
@@ -106,28 +107,6 @@ static bool parse_session_id_or_reject(const struct web_ask *request, struct acc
 
 /* ---- sessions of deployed services ----------------------------------------------------------- */
 
-/* True if the caller is a deployed service that has not created the session, and that has the
- * permission `need` on sessions only through its `needs`, if at all. */
-static bool is_foreign_to_service(const struct web_ask *request, const struct lock_session *session,
-                                  enum access_level need, struct bytes node_name)
-{
-    const struct access_holder *who = web_caller(request->http);
-    if (who == NULL || who->service.len == 0 || bytes_eq_nocase(who->service, session->service)) {
-        return false;
-    }
-    struct access_holder without_needs = *who;
-    without_needs.needs = BYTES_LITERAL("");
-    return !access_may(&without_needs, ACCESS_SESSION, need, node_name);
-}
-
-/* A session without a known creator stays usable for every service that has its ID. */
-static bool may_use_session(const struct web_ask *request, const struct lock_session *session,
-                            struct bytes node_name)
-{
-    return !session->has_creator ||
-           !is_foreign_to_service(request, session, ACCESS_WRITE, node_name);
-}
-
 struct session_use_check {
     const struct web_ask *request;
     struct access_id id;
@@ -140,7 +119,7 @@ static enum err check_session_use(void *context, struct table_txn *txn)
     struct bytes node_name;
     TRY(lock_session_get(txn, &check->id, &session));
     TRY(node_name_of(txn, &session, &node_name));
-    return may_use_session(check->request, &session, node_name) ? ERR_OK : ERR_DENIED;
+    return consul_session_may_use(check->request, txn, &session, node_name);
 }
 
 enum err consul_session_check_use(const struct web_ask *request, struct bytes id)
@@ -159,7 +138,7 @@ enum err consul_session_check_use(const struct web_ask *request, struct bytes id
 struct session_list_writer {
     struct consul_read *read;
     struct consul_view *view;
-    bool omits_foreign; /* a deployed service sees only the sessions that it has created */
+    bool omits_foreign; /* consul_session_may_list applies */
 };
 
 static enum err write_listed_session(void *context, const struct lock_session *session)
@@ -168,11 +147,13 @@ static enum err write_listed_session(void *context, const struct lock_session *s
     struct bytes name;
     enum err err = node_name_of(list->view->txn, session, &name);
     const struct web_ask *request = &list->read->ask;
-    if (err == ERR_OK && web_may(request, ACCESS_SESSION, ACCESS_READ, name) &&
-        !(list->omits_foreign && is_foreign_to_service(request, session, ACCESS_READ, name))) {
+    if (err == ERR_OK && list->omits_foreign) {
+        err = consul_session_may_list(request, list->view->txn, session, name);
+    }
+    if (err == ERR_OK && web_may(request, ACCESS_SESSION, ACCESS_READ, name)) {
         write_session(list->view->out, session, name);
     }
-    TRY(err);
+    TRY(err_ignore(err, ERR_DENIED));
     return list->view->out->err;
 }
 
@@ -646,7 +627,10 @@ static enum err find_writable_session(struct pending_session_request *op, struct
         web_refuse_access(&op->request, ACCESS_SESSION, ACCESS_WRITE, *ret_node_name)) {
         return ERR_DENIED;
     }
-    if (err == ERR_OK && !may_use_session(&op->request, ret_session, *ret_node_name)) {
+    if (err == ERR_OK) {
+        err = consul_session_may_use(&op->request, txn, ret_session, *ret_node_name);
+    }
+    if (err == ERR_DENIED) {
         web_refuse(op->request.frontend, op->request.http, ERR_DENIED, CONSUL_FOREIGN_SESSION);
         return ERR_DENIED;
     }

@@ -16,7 +16,8 @@ void consul_session_node(const struct web_ask *request);
 void consul_session_list(const struct web_ask *request);
 
 #define CONSUL_FOREIGN_SESSION                                                                     \
-    "Permission denied: a deployed service can use only the sessions that it has created"
+    "Permission denied: a deployed service can use only the sessions that it has created. In a "   \
+    "cluster from before feature version 5, it can also use those that lock only its own keys"
 
 /* Checks that the caller may acquire or release a lock with the session whose ID is the text `id`.
  * Returns ERR_DENIED if not. Returns ERR_INCOMPLETE if this node may not have the session yet; the

@@ -173,6 +173,9 @@ void cli_deploy_warn_of_spring_overrides(const struct deploy_command *d,
 /* Warns if another route already matches the same host and path as the service, or if a host can
  * get no certificate. */
 void cli_deploy_warn_of_route_conflicts(const struct deploy_service_definition *s);
+/* Warns if a node's response to the posted service says that references in `env` stay literal. */
+void cli_deploy_warn_of_literal_env(const struct deploy_service_definition *s,
+                                    const json_t *answer);
 /* Warns about nodes that do not isolate instances, and about disk limits that miss temporary files
  * because a service does not get its own user. */
 void cli_deploy_warn_of_shared_users(const struct deploy_command *d);

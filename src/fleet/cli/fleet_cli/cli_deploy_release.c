@@ -92,6 +92,7 @@ static int create_release(const struct deploy_command *d, struct deploy_service_
                     cli_fleet_field_is_truthy(*ret_answer, "new") ? "" : "no changes since ",
                     cli_fleet_uint_field(*ret_answer, "release"));
     cli_deploy_warn_of_route_conflicts(s);
+    cli_deploy_warn_of_literal_env(s, *ret_answer);
     if (cli_fleet_field_is_truthy(*ret_answer, "new")) {
         cli_fleet_warn_of_weaker_release(&s->work.client, s->name,
                                          cli_fleet_uint_field(*ret_answer, "release"));

@@ -27,6 +27,7 @@ struct secret_scope {
     json_t *stored;
     json_t *generated; /* named in a `generate_secrets` of the file */
     json_t *in_use;    /* by the project's running services */
+    json_t *literal;   /* not paths, but the values that those services get without expansion */
     bool has_idle_volume;
     char label_text[MANIFEST_NAME_MAX];
 };
@@ -69,6 +70,18 @@ static void add_referenced_paths(const struct secret_scope *scope, const json_t 
             for (struct bytes rest = value, path; next_secret_path(scope, value, &rest, &path);) {
                 add_path(set, path);
             }
+        }
+    }
+}
+
+static void add_literal_values(const json_t *file, json_t *set)
+{
+    json_t *env =
+        cli_fleet_field_is_truthy(file, "expand_env") ? NULL : json_object_get(file, "env");
+    for (void *at = json_object_iter(env); at != NULL; at = json_object_iter_next(env, at)) {
+        const struct bytes value = json_in_text(json_object_iter_value(at));
+        if (value.len > 0 && !bytes_has_prefix(value, MANIFEST_SECRET)) {
+            add_path(set, value);
         }
     }
 }
@@ -151,7 +164,9 @@ static void resolve_variables(const struct secret_scope *scope, struct deploy_se
         const struct bytes value = json_in_text(json_object_iter_value(at));
         at = json_object_iter_next(variables, at);
         const bool is_dropped = s->options.check && has_generated_secret(scope, value);
-        json_t *resolved = is_dropped ? NULL : resolve_value(scope, value);
+        const bool is_literal =
+            value.len > 0 && !s->manifest.expand_env && has_path(scope->literal, value);
+        json_t *resolved = is_dropped || is_literal ? NULL : resolve_value(scope, value);
         s->is_plain = s->is_plain && !is_dropped && resolved == NULL;
         if (is_dropped) {
             (void)json_object_del(variables, name);
@@ -213,6 +228,7 @@ static int fetch_secret_state(struct secret_scope *scope)
     const int code = cli_deploy_fetch_running_files(d, files);
     JSON_IN_FOREACH (file, files) {
         add_referenced_paths(scope, file, scope->in_use);
+        add_literal_values(file, scope->literal);
     }
     json_decref(files);
     CLIENT_TRY(code);
@@ -323,7 +339,8 @@ int cli_deploy_resolve_sharing(struct deploy_command *d)
                                  .label = BYTES_LITERAL(""),
                                  .stored = json_object(),
                                  .generated = json_object(),
-                                 .in_use = json_object()};
+                                 .in_use = json_object(),
+                                 .literal = json_object()};
     if (d->deployed != NULL) {
         scope.label = manifest_project_label(d->services->manifest.project, scope.label_text);
     }
@@ -336,5 +353,6 @@ int cli_deploy_resolve_sharing(struct deploy_command *d)
     json_decref(scope.stored);
     json_decref(scope.generated);
     json_decref(scope.in_use);
+    json_decref(scope.literal);
     return code;
 }

@@ -285,6 +285,18 @@ static void warn_of_variable_reference(const struct deploy_service_definition *s
     }
 }
 
+void cli_deploy_warn_of_literal_env(const struct deploy_service_definition *s, const json_t *answer)
+{
+    const char *name = client_text(answer, "literal_variable");
+    if (name[0] != '\0') {
+        (void)client_fail(&s->work.client, CLIENT_OK,
+                          "warning: ${...} in env.%s is passed literally, because the cluster is "
+                          "from before feature version 5; to expand it, add \"expand_env: true\" "
+                          "to the service, and set any secret that it names",
+                          name);
+    }
+}
+
 /* Returns an object whose keys are the services of the file, the deployed and the registered
  * services, and the gateway's services. Returns NULL if the node does not list them. */
 static json_t *list_known_services(const struct deploy_command *d)

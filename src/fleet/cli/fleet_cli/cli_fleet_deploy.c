@@ -29,6 +29,7 @@ static int validate_service_on_node(const struct deploy_command *d,
 {
     struct http_reply reply = {.status = 0};
     struct err_note note = {{0}};
+    json_t *answer = NULL;
     const char *target = s->adopts ? "/v1/fleet/deploy?dry-run&adopt" : "/v1/fleet/deploy?dry-run";
     struct buf body;
     buf_init(&body, DEPLOY_FILE_MAX);
@@ -44,7 +45,10 @@ static int validate_service_on_node(const struct deploy_command *d,
         if (code == CLIENT_OK) {
             code = client_refused(&s->work.client, &reply);
         }
+    } else if (code == CLIENT_OK && client_parse(buf_bytes(&reply.body), &answer) == ERR_OK) {
+        cli_deploy_warn_of_literal_env(s, answer);
     }
+    json_decref(answer);
     http_reply_done(&reply);
     buf_done(&body);
     return code;

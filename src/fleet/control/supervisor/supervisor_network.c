@@ -5,7 +5,7 @@
 #include "file/file.h"
 #include "file/file_replace.h"
 #include "image_config/image_config.h"
-#include "level/level.h"
+#include "level/level_origin.h"
 #include "manifest/manifest_network.h"
 #include "mem/mem.h"
 #include "network/router.h"
@@ -219,6 +219,7 @@ static enum err read_reported_main_port(void *context, const struct fleet_row *r
     return ERR_OK;
 }
 
+/* Before feature level 5 every URL began with http, so an older cluster does not guess by port. */
 const char *supervisor_non_http_scheme(struct table_txn *txn, struct bytes service)
 {
     struct fleet_row row;
@@ -226,14 +227,17 @@ const char *supervisor_non_http_scheme(struct table_txn *txn, struct bytes servi
     struct arena arena;
     const char *why = NULL;
     const char *scheme = NULL;
-    if (fleet_get_row(txn, FLEET_DEPLOYMENT, service, 0, &row) != ERR_OK) {
+    uint32_t origin = 0;
+    if (level_read_origin(txn, &origin) != ERR_OK ||
+        fleet_get_row(txn, FLEET_DEPLOYMENT, service, 0, &row) != ERR_OK) {
         return NULL;
     }
     const uint32_t newest =
         row.deployment.candidate != 0 ? row.deployment.candidate : row.deployment.stable;
     manifest_arena_init(&arena);
     if (fleet_get_row(txn, FLEET_RELEASE, service, newest, &row) == ERR_OK &&
-        manifest_load(row.release.manifest, &arena, &manifest, &why) == ERR_OK) {
+        manifest_load(row.release.manifest, &arena, &manifest, &why) == ERR_OK &&
+        (origin >= LEVEL_FIFTH || manifest.protocol == MANIFEST_TCP)) {
         uint16_t port = (uint16_t)manifest.port;
         if (port != 0 ||
             fleet_each_row(txn, FLEET_REPORT, service, read_reported_main_port, &port) == ERR_OK) {

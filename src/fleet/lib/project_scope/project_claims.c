@@ -54,7 +54,8 @@ static void list_secrets(const struct manifest *m, struct buf *to)
     for (uint32_t i = 0; i < m->env.count; i++) {
         struct bytes rest = m->env.at[i].text;
         add_secret(m, rest, to);
-        for (struct manifest_env_part part; manifest_env_next_part(m, &rest, &part);) {
+        for (struct manifest_env_part part;
+             m->expand_env && manifest_env_next_part(m, &rest, &part);) {
             if (part.kind == MANIFEST_ENV_SECRET) {
                 add_secret(m, part.text, to);
             }

@@ -286,7 +286,7 @@ static void write_value_with_references(struct conversion *c, struct bytes value
     struct buf text;
     buf_init(&text, SIZE_MAX);
     struct writer w = writer_of(&text);
-    struct bytes rest = value;
+    struct bytes rest = c->manifest->expand_env ? value : bytes_of(NULL, 0);
     struct bytes tail;
     for (struct manifest_env_part part; manifest_env_next_part(c->manifest, &rest, &part);) {
         if (part.kind == MANIFEST_ENV_SECRET && is_project_secret(c, part.text, &tail)) {

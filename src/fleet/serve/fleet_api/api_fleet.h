@@ -119,6 +119,7 @@ struct fleet_write_request {
     /* JSON field for the number in the result, such as "release"; NULL to omit it */
     const char *result_field;
     uint32_t before;                     /* for a deploy: the newest release before the write */
+    struct bytes literal_variable;       /* for a deploy: see struct api_env_decision */
     const struct deploy_request *deploy; /* NULL for other writes */
 };
 

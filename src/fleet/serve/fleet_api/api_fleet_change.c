@@ -38,6 +38,9 @@ void api_fleet_respond_to_write(struct web_write *write, const struct node_resul
         json_out_field_u64(&out, self->result_field, result->verdict.value);
         json_out_field_bool(&out, "new", result->verdict.value != self->before);
     }
+    if (self->literal_variable.len > 0) {
+        json_out_field_bytes(&out, "literal_variable", self->literal_variable);
+    }
     web_send_json_object(&request, &out);
 }
 

@@ -8,8 +8,8 @@
 #include "audit/audit.h"
 #include "catalog/catalog.h"
 #include "fleet_api/api_database_version_priv.h"
+#include "fleet_api/api_env_references_priv.h"
 #include "level/level.h"
-#include "manifest/manifest_env.h"
 #include "manifest/manifest_network.h"
 #include "manifest/manifest_project.h"
 #include "manifest/manifest_show.h"
@@ -44,6 +44,7 @@ struct deploy_request {
     struct fleet_release release;
     struct manifest manifest;
     struct api_database_change database;
+    struct api_env_decision env;
     uint32_t newest;
     bool was_deployed;
     bool was_listed;   /* the newest release registers its instances in the service registry */
@@ -154,13 +155,14 @@ static enum err put_manifest_flag(struct deploy_request *self, size_t offset, bo
     return copy != NULL ? ERR_OK : ERR_TOO_LARGE;
 }
 
-/* Until feature level 5, the variables of `needs` stay literal, as they do on older nodes. A
- * reference to a secret sets the flag at any level, so that the release is rejected. */
-static enum err decide_env_expansion(struct deploy_request *self)
+static enum err decide_env_expansion(struct deploy_request *self, struct table_txn *txn)
 {
-    const bool is_supported = node_level(self->job.ask.frontend->web->node) >= LEVEL_FIFTH;
-    self->manifest.expand_env = manifest_env_has(
-        &self->manifest, is_supported ? MANIFEST_ENV_ESCAPED : MANIFEST_ENV_SECRET);
+    const struct api_env_file file = {.row = self->release.manifest,
+                                      .manifest = &self->manifest,
+                                      .scope = self->scope,
+                                      .level = node_level(self->job.ask.frontend->web->node)};
+    TRY(api_env_decide_expansion(txn, &file, &self->env));
+    self->manifest.expand_env = self->env.expands;
     return put_manifest_flag(self, offsetof(struct manifest, expand_env),
                              self->manifest.expand_env);
 }
@@ -215,10 +217,10 @@ static enum err parse_and_validate_service_file(struct api_look *read_job, struc
     self->is_parsed = true;
     self->project = self->manifest.project;
     TRY(decide_isolation(self, txn));
+    TRY(decide_env_expansion(self, txn));
     TRY(project_scope_apply(txn, self->scope, http->arena, &self->release.manifest, &self->manifest,
                             &read_job->note));
     const struct manifest *m = &self->manifest;
-    TRY(decide_env_expansion(self));
     TRY(check_port_count(m, &read_job->note));
     TRY(validate_log_or_metric_query("scale.on.query", m->scale.on.query, http->arena,
                                      &read_job->note));
@@ -255,6 +257,9 @@ static void respond_to_dry_run(const struct deploy_request *self)
     struct json_out out;
     web_json_object_begin(request, &out);
     json_out_field_bytes(&out, "service", self->manifest.name);
+    if (self->env.literal_variable.len > 0) {
+        json_out_field_bytes(&out, "literal_variable", self->env.literal_variable);
+    }
     json_out_key(&out, "file");
     out.err = manifest_show(&self->manifest, &out);
     web_send_json_object(request, &out);
@@ -454,6 +459,7 @@ static void propose_release(void *context)
         write->name = self->manifest.name;
         write->result_field = "release";
         write->before = self->newest;
+        write->literal_variable = self->env.literal_variable;
         enum err err = admit_encode(self->admitted, &body);
         if (err == ERR_OK) {
             const bool force = web_flag(request, "force");

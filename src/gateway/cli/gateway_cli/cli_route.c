@@ -1,4 +1,5 @@
 /* flotilla route: single routes, over /v1/flotilla/routes. */
+#include "client/client_origin.h"
 #include "gateway_cli/gateway_cli.h"
 #include "grid/grid.h"
 #include "idna/idna.h"
@@ -227,9 +228,9 @@ static json_t *find_same(const json_t *routes, const json_t *route)
     return found;
 }
 
-/* True if a route that `route add` puts in place of `old` keeps this key. An exception to a guard
- * is kept only for the same paths. */
-static bool is_kept_key(const char *key, const json_t *old, const json_t *route)
+/* True if a route that `route add` puts in place of `old` can keep this key. An exception to a
+ * guard is kept only for the same paths. */
+static bool can_keep_key(const char *key, const json_t *old, const json_t *route)
 {
     static const char *const REPLACED[] = {"id",      "match",   "to",      "redirect",
                                            "respond", "created", "changed", "refused"};
@@ -241,22 +242,54 @@ static bool is_kept_key(const char *key, const json_t *old, const json_t *route)
     return (strcmp(key, "public") != 0 && strcmp(key, "skip_guards") != 0) || covers(old, route);
 }
 
+/* True for the keys that decide who may use the route. HTTPS counts if it protects credentials. */
+static bool is_guard_key(const char *key, const json_t *old)
+{
+    static const char *const KEYS[] = {"auth", "allow", "deny", "private_paths", "skip_guards"};
+    for (size_t i = 0; i < COUNT_OF(KEYS); i++) {
+        if (strcmp(key, KEYS[i]) == 0) {
+            return true;
+        }
+    }
+    return strcmp(key, "scheme") == 0 && json_object_get(old, "auth") != NULL;
+}
+
+/* Lists the settings of `old`, which may be NULL, that `route` has kept, or those that it lacks. */
+static void list_settings(json_t *old, const json_t *route, bool are_kept, char dest[CELL_MAX])
+{
+    dest[0] = '\0';
+    for (void *at = json_object_iter(old); at != NULL; at = json_object_iter_next(old, at)) {
+        const char *key = json_object_iter_key(at);
+        if (can_keep_key(key, old, route) && (json_object_get(route, key) != NULL) == are_kept) {
+            add_text(dest, key, NULL);
+        }
+    }
+}
+
 /* " (replaces hello) (keeps auth, rate; ...)"; nothing when it is the same again. */
 static void print_replaced(json_t *old, const json_t *route, const char *service)
 {
     char text[CELL_MAX];
-    char kept[CELL_MAX] = "";
     name_target(old, text);
     if (strcmp(text, service) != 0) {
         (void)printf(" (replaces %s)", text);
     }
-    for (void *at = json_object_iter(old); at != NULL; at = json_object_iter_next(old, at)) {
-        if (is_kept_key(json_object_iter_key(at), old, route)) {
-            add_text(kept, json_object_iter_key(at), NULL);
-        }
+    list_settings(old, route, true, text);
+    if (text[0] != '\0') {
+        (void)printf(" (keeps %s; edit the gateway file to remove a setting)", text);
     }
-    if (kept[0] != '\0') {
-        (void)printf(" (keeps %s; edit the gateway file to remove a setting)", kept);
+}
+
+static void warn_of_dropped_settings(const struct cli_work *work, json_t *old, const json_t *route)
+{
+    char dropped[CELL_MAX];
+    list_settings(old, route, false, dropped);
+    if (dropped[0] != '\0') {
+        (void)client_fail(&work->client, CLIENT_OK,
+                          "warning: route %s no longer has %s, because route add keeps only guards "
+                          "in a cluster from before feature version 5. To undo this, run flotilla "
+                          "gateway rollback.",
+                          client_text(old, "id"), dropped);
     }
 }
 
@@ -294,11 +327,11 @@ static int append_json(const char *text, size_t len, void *to)
 
 /* Copies the settings of `old`, which may be NULL, into `route`, and encodes the route again.
  * Returns false if the body is too long. */
-static bool keep_settings(json_t *old, json_t *route, struct buf *body)
+static bool keep_settings(json_t *old, json_t *route, bool only_guards, struct buf *body)
 {
     for (void *at = json_object_iter(old); at != NULL; at = json_object_iter_next(old, at)) {
         const char *key = json_object_iter_key(at);
-        if (is_kept_key(key, old, route) &&
+        if (can_keep_key(key, old, route) && (!only_guards || is_guard_key(key, old)) &&
             json_object_set(route, key, json_object_iter_value(at)) != 0) {
             return false;
         }
@@ -363,6 +396,7 @@ static int put_route(const struct cli_work *work, const json_t *routes, const js
                           "flotilla gateway rollback.",
                           id);
     }
+    warn_of_dropped_settings(work, old, route);
     warn_of_older(work, routes, route, old);
     cli_warn_of_route_guards(&work->client, id);
     cli_warn_of_certificates(&work->client, json_object_get(route, "match"));
@@ -397,12 +431,15 @@ static int make_route(const struct cli_work *work, const json_t *routes, struct 
         code = encode_route(work, client_text(same, "id"), body);
         code = code == CLIENT_OK ? parse_route(work, body, ret_route) : code;
     }
-    if (code == CLIENT_OK &&
-        !keep_settings(find_route(routes, client_text(*ret_route, "id")), *ret_route, body)) {
+    CLIENT_TRY(code);
+    json_t *old = find_route(routes, client_text(*ret_route, "id"));
+    bool only_guards = false;
+    CLIENT_TRY(old != NULL ? client_is_older_cluster(&work->client, &only_guards) : CLIENT_OK);
+    if (!keep_settings(old, *ret_route, only_guards, body)) {
         return cli_usage(work->call, "the route is too long: the limit is %d KiB of JSON",
                          BODY_MAX / 1024);
     }
-    return code;
+    return CLIENT_OK;
 }
 
 int cli_route_add(const struct cli_call *call)

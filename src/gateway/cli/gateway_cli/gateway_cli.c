@@ -42,7 +42,7 @@ static const struct cli_command COMMANDS[] = {
     {"route add", "--service NAME", "Route a host and path to a service",
      "The route takes effect on all nodes within milliseconds. The most specific host wins, then the\n"
      "longest path. A route with the same host and path, or with the same ID, gets the new target and\n"
-     "keeps its other settings.\n",
+     "keeps its other settings; in a cluster from before feature version 5, only its guards.\n",
      "  flotilla route add --host '*' --path / --service hello\n"
      "  flotilla route add --host shop.example.com --path /api --service cart --id cart\n",
      FLAGS_OF(FLAGS_ROUTE_ADD), .run = cli_route_add},

@@ -3,6 +3,7 @@
  * Place: core; see traffic_plan.h. */
 #include "traffic/traffic_plan.h"
 
+#include "level/level_origin.h"
 #include "policy/policy.h"
 #include "traffic/traffic_match.h"
 
@@ -109,8 +110,64 @@ static void write_with_stored_acme(const struct shape *shape, struct bytes given
     }
 }
 
+static bool defaults_have_acme(struct bytes fields)
+{
+    const struct shape_field *field = field_named(&POLICY_SHAPE, "certificates");
+    struct bytes certificates;
+    return shape_find(&POLICY_SHAPE, fields, field, &certificates) &&
+           has_acme(field->part, certificates);
+}
+
+/* Finds the last change of defaults that lacked ACME. If ACME is on, that change turned it on. */
+struct acme_search {
+    struct table_txn *txn;
+    const struct traffic_version *visited;
+    uint64_t version; /* 0 if the history has no such change */
+    bool is_by_user;
+};
+
+static enum err note_defaults_without_acme(void *context, const struct traffic_before *before)
+{
+    struct acme_search *search = context;
+    struct traffic_row row = {.fields = {NULL, 0}};
+    if (before->table != TABLE_POLICIES || !bytes_eq(before->key, POLICY_OF_ALL)) {
+        return ERR_OK;
+    }
+    TRY(before->row.len > 0 ? traffic_row_decode(before->key, before->row, &row) : ERR_OK);
+    if (!defaults_have_acme(row.fields)) {
+        search->version = search->visited->number;
+        search->is_by_user = !bytes_eq_str(search->visited->note, "cluster up");
+    }
+    return ERR_OK;
+}
+
+static enum err search_version_for_acme(void *context, const struct traffic_version *version)
+{
+    struct acme_search *search = context;
+    search->visited = version;
+    return traffic_version_rows(search->txn, version->number, note_defaults_without_acme, search);
+}
+
+/* Before feature level 5, users turned a setting of `certificates` off by leaving it out. That
+ * still works in their clusters, unless the file's author may never have seen the ACME settings. */
+static enum err decide_to_keep_certificates(struct table_txn *txn, struct bytes stored_row,
+                                            uint64_t seen_version, bool *ret_keeps)
+{
+    struct acme_search search = {.txn = txn};
+    uint32_t origin = 0;
+    TRY(level_read_origin(txn, &origin));
+    if (origin >= LEVEL_FIFTH || !defaults_have_acme(stored_row)) {
+        *ret_keeps = origin >= LEVEL_FIFTH;
+        return ERR_OK;
+    }
+    TRY(traffic_versions(txn, search_version_for_acme, &search));
+    *ret_keeps = !search.is_by_user && seen_version < max_u64(search.version, 1);
+    return ERR_OK;
+}
+
 static void write_with_kept_settings(struct traffic_plan *plan, struct bytes given_row,
-                                     struct bytes stored_row, struct writer *w)
+                                     struct bytes stored_row, bool keeps_certificates,
+                                     struct writer *w)
 {
     const struct shape_field *certificates = field_named(&POLICY_SHAPE, "certificates");
     const struct shape_field *guards = field_named(&POLICY_SHAPE, "guards");
@@ -119,7 +176,7 @@ static void write_with_kept_settings(struct traffic_plan *plan, struct bytes giv
         struct bytes given = {NULL, 0};
         struct bytes stored = {NULL, 0};
         const bool is_given = shape_find(&POLICY_SHAPE, given_row, field, &given);
-        const bool is_stored = (field == certificates || field == guards) &&
+        const bool is_stored = ((field == certificates && keeps_certificates) || field == guards) &&
                                shape_find(&POLICY_SHAPE, stored_row, field, &stored);
         if (!is_given && !is_stored) {
             continue;
@@ -155,19 +212,22 @@ static enum err set_defaults(struct traffic_plan *plan, struct bytes fields)
     return ERR_OK;
 }
 
-enum err traffic_plan_keep_settings(struct traffic_plan *plan, struct table_txn *txn)
+enum err traffic_plan_keep_settings(struct traffic_plan *plan, struct table_txn *txn,
+                                    uint64_t seen_version)
 {
     struct traffic_row stored;
     enum err err = traffic_get(txn, TABLE_POLICIES, POLICY_OF_ALL, &stored);
     if (err != ERR_OK) {
         return err_ignore(err, ERR_NOT_FOUND);
     }
+    bool keeps_certificates = true;
+    TRY(decide_to_keep_certificates(txn, stored.fields, seen_version, &keeps_certificates));
     const struct traffic_planned *planned = find(plan, TABLE_POLICIES, POLICY_OF_ALL);
     struct buf fields;
     buf_init(&fields, SHAPE_BYTES_MAX);
     struct writer w = writer_of(&fields);
     write_with_kept_settings(plan, planned != NULL ? planned->fields : bytes_of(NULL, 0),
-                             stored.fields, &w);
+                             stored.fields, keeps_certificates, &w);
     err = w.err;
     if (err == ERR_OK && fields.len > 0) {
         err = set_defaults(plan, buf_bytes(&fields));

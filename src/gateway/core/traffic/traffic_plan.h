@@ -39,8 +39,11 @@ ERR_CHECKED enum err traffic_plan_add(struct traffic_plan *plan, const struct tr
 
 /* Completes a file's plan with the stored settings that other commands set: `certificates` and
  * `guards` if the file lacks them, and the ACME settings if its `certificates` has no `email` or
- * `directory`. Returns ERR_FULL if the plan is too large, ERR_CORRUPT or ERR_IO. */
-ERR_CHECKED enum err traffic_plan_keep_settings(struct traffic_plan *plan, struct table_txn *txn);
+ * `directory`. A cluster from before feature level 5 keeps only certificates that `cluster up` may
+ * have turned on after `seen_version`, the version from which the file was printed, or 0. Returns
+ * ERR_FULL if the plan is too large, ERR_CORRUPT or ERR_IO. */
+ERR_CHECKED enum err traffic_plan_keep_settings(struct traffic_plan *plan, struct table_txn *txn,
+                                                uint64_t seen_version);
 
 /* A row that differs between the plan and the current configuration. Its slices are valid only
  * during the callback. */

@@ -280,11 +280,12 @@ static enum err compare(struct api_look *look, struct table_txn *txn)
     struct traffic_plan plan;
     struct traffic_state state;
     uint32_t level = node_level(look->ask.frontend->web->node);
+    const uint64_t since = version_of(buf_bytes(&put->text));
     put->secrets.read.txn = txn;
     traffic_plan_init(&plan);
     enum err err = doc_traffic(buf_bytes(&put->text), level, &plan, &look->note);
     if (err == ERR_OK) {
-        err = traffic_plan_keep_settings(&plan, txn);
+        err = traffic_plan_keep_settings(&plan, txn, since);
     }
     if (err == ERR_OK) {
         err = traffic_state(txn, &state);
@@ -313,7 +314,6 @@ static enum err compare(struct api_look *look, struct table_txn *txn)
     if (err == ERR_OK) {
         err = show_protections(&plan, txn, &put->out);
     }
-    uint64_t since = version_of(buf_bytes(&put->text));
     if (err == ERR_OK && since > 0 && since < put->version) {
         err = show_all_taken(&plan, txn, since, &put->out);
     }

@@ -4,6 +4,8 @@
  * and deletes keys for years leaves no stale rows.
  *
  * Rows: TABLE_INDEXES 'h' | length u8 | session | key -> empty. */
+#include "kv/kv_lock_index.h"
+
 #include "check/check.h"
 #include "kv/kv_priv.h"
 
@@ -42,6 +44,21 @@ enum err kv_held_remove(struct apply *a, const struct kv_held *held)
                        ? ERR_OK
                        : table_delete(a->txn, TABLE_INDEXES, bytes_of(held->data, held->len));
     return err == ERR_NOT_FOUND ? ERR_OK : err; /* kv_pop_locked_key has already deleted the row */
+}
+
+enum err kv_each_locked_key(struct table_txn *txn, struct bytes session, kv_locked_key_fn *visit,
+                            void *context)
+{
+    struct kv_held held;
+    struct table_scan scan;
+    CHECK(session.len > 0);
+    kv_held_of(session, bytes_of(NULL, 0), &held);
+    enum err err = table_scan(&scan, txn, TABLE_INDEXES, bytes_of(held.data, held.len));
+    while (err == ERR_OK && (err = visit(context, bytes_from(scan.key, held.len))) == ERR_OK) {
+        err = table_scan_next(&scan);
+    }
+    table_scan_end(&scan);
+    return err_ignore(err, ERR_NOT_FOUND);
 }
 
 enum err kv_pop_locked_key(struct apply *a, struct bytes session, uint8_t dest[KV_KEY_MAX],
