@@ -99,18 +99,15 @@ def offsite_schedule_resets_everything_but_the_retention() -> None:
     check(status["schedule"] != "@yearly" and (status["keep"], status["logs"]) == (90, False), status)
 
 
-def a_service_gives_its_stream_the_subjects_that_nobody_else_uses() -> None:
+def a_stream_keeps_its_subjects_but_takes_no_others() -> None:
     wait_until("the data groups serve", lambda: released.serving_groups(site.node))
+    cli("queue", "add", "EVENTS", "shop.orders.>")
     site.enable_acls()
-    site.token("pay", 'subject_prefix "pay." { policy = "write" }')
-    site.deploy("login", ["registry:consul", "subject:login.check"])
     with nats_rig.Link(site.deploy("orders", ["registry:consul", "queue:EVENTS"]).nats) as queue:
-        stream = {"name": "EVENTS", "subjects": ["shop.orders.>"]}
-        nats_rig.api(queue, "STREAM.CREATE.EVENTS", stream)
-        changes: list[dict[str, Any]] = [{"subjects": [subject]} for subject in ("login.*", "pay.refund", "_INBOX.*.x", "*.x")]
-        for change in *changes, {"republish": {"src": "shop.orders.>", "dest": "other.>"}}:
-            response = queue.api("STREAM.UPDATE.EVENTS", stream | change)
-            expect(response.get("error", {}).get("description", ""), 'add "subject:')
+        nats_rig.api(queue, "STREAM.UPDATE.EVENTS", {"name": "EVENTS", "subjects": ["shop.orders.>", "events.>"]})
+        # No policy names this subject, but a client with a management token may use it.
+        response = queue.api("STREAM.UPDATE.EVENTS", {"name": "EVENTS", "subjects": ["shop.orders.>", "login.>"]})
+        expect(response.get("error", {}).get("description", ""), 'add "subject:login.>"')
 
 
 def services_share_the_sessions_that_lock_only_their_own_keys() -> None:
@@ -141,5 +138,5 @@ if __name__ == "__main__":
         sys.exit(run_cases([references_in_env_stay_literal_unless_they_are_clearly_meant, only_the_key_protocol_changes_the_scheme_of_a_url,
                             a_gateway_file_turns_off_the_certificates_that_its_author_knows, route_add_keeps_only_guards,
                             a_rule_loses_its_receiver_with_a_warning, offsite_schedule_resets_everything_but_the_retention,
-                            a_service_gives_its_stream_the_subjects_that_nobody_else_uses,
+                            a_stream_keeps_its_subjects_but_takes_no_others,
                             services_share_the_sessions_that_lock_only_their_own_keys]))

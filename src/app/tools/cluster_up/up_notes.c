@@ -51,7 +51,7 @@ static const struct note {
     NOTE(SERVICES, "Services that ran as the node's user by mistake are [restarted in isolation](deployments.md#isolation), or listed as `services_not_isolated`", "Replace [exposed secrets](deployments.md#exposed-secrets). Only a service with `user: flotilla` can still read that user's files"),
     NOTE(SERVICES, "Service traffic stays unencrypted", "At feature version 5, run `flotilla cluster up --encrypt`"),
     NOTE(SERVICES, "The first instance that starts at feature version 5 closes its node's relayed TCP connections once", "To choose the time, run `flotilla members level --keep`"),
-    NOTE(SERVICES, "`queue:` and `key:` in `needs` [no longer reach](deployments.md#service-identity) the subjects and locks of other clients", "Nothing. A rejected request names the cause"),
+    NOTE(SERVICES, "`queue:` and `key:` in `needs` [no longer reach](deployments.md#service-identity) the subjects and locks of other clients. Streams keep their subjects", "Nothing, until a service gives its stream an unrelated subject. The error then names the `subject:` entry that allows it"),
     NOTE(VOLUMES, "The upgrade schedules no [backups](backups.md), and a volume without one is listed as a problem", "At feature version 5, run `flotilla backups schedule`"),
     NOTE(VOLUMES, "A backup fails if any stage of its [dump's pipeline](backups.md#make-databases-consistent) fails. Earlier versions cannot read the backups of feature version 5", "Check the first backup after the upgrade"),
     NOTE(GUARDS, "A narrower route's guard still lifts [guards of other kinds](../reference/gateway.md#combined-guards), which is listed as `guard_lifted`", "Nothing. `guards: combine` or `guards: replace` in the gateway file ends the problem"),

@@ -9,7 +9,6 @@
 #include "access/access_isolation.h"
 #include "access/access_needs.h"
 #include "access/access_read_only.h"
-#include "access/access_table_priv.h"
 #include "access/access_template.h"
 #include "access/access_token_info.h"
 #include "check/check.h"
@@ -32,6 +31,29 @@ enum {
     ((size_t)ACCESS_POLICIES_MAX * POLICY_BYTES_MAX +                                              \
      (size_t)(ACCESS_TOKENS_MAX + ACCESS_ROLES_MAX) * ACCESS_GRANTS_MAX * GRANT_BYTES_MAX)
 
+#define NOTHING UINT32_MAX
+
+struct compiled_rule {
+    uint8_t resource; /* enum access_resource */
+    uint8_t level;    /* enum access_level */
+    bool is_prefix;
+    uint32_t above; /* index of the longest other rule that is a prefix of this name, or NOTHING */
+    struct bytes name;
+};
+
+/* The map entry of a policy or role, keyed by id. */
+struct id_map_entry {
+    struct map_node by_id;
+    struct access_id id;
+};
+
+struct access_policy {
+    struct id_map_entry known;
+    struct compiled_rule *entries;
+    uint32_t count;
+    uint32_t capacity;
+};
+
 struct compiled_role {
     struct id_map_entry known;
     /* the role's policies, compiled once for all tokens that have the role */
@@ -43,6 +65,21 @@ struct compiled_token {
     struct map_node by_id;
     uint8_t secret[ACCESS_HASH_BYTES];
     struct access_holder holder;
+};
+
+/* The compiled tokens, roles and policies. They are all allocated in `arena`. */
+struct access_table {
+    struct arena arena;
+    struct access_state state;
+    const char *datacenter; /* valid only while the table is being built */
+    struct map by_secret;   /* holds struct compiled_token */
+    struct map by_id;
+    struct map policies;
+    struct map roles;
+    const struct access_holder *anonymous;
+    const struct access_service_token *services; /* borrowed */
+    size_t service_count;
+    struct access_members members; /* borrowed */
 };
 
 const struct access_table ACCESS_OFF = {.state = {.on = false}};

@@ -406,11 +406,11 @@ bool broker_publisher_may_publish(struct broker *broker, struct bytes subject)
     return client->may_publish == NULL || client->may_publish(client, subject);
 }
 
-bool broker_publisher_may_claim(struct broker *broker, struct bytes filter, bool grants_unused)
+bool broker_publisher_may_claim(struct broker *broker, struct bytes filter)
 {
     struct broker_client *client = broker->publisher;
     CHECK(client != NULL);
-    return client->may_claim == NULL || client->may_claim(client, filter, grants_unused);
+    return client->may_claim == NULL || client->may_claim(client, filter);
 }
 
 bool broker_publisher_is_isolated(struct broker *broker, struct bytes *ret_needs)

@@ -66,7 +66,7 @@ struct broker_client {
      * subject. */
     bool (*may_publish)(struct broker_client *client, struct bytes subject);
     /* Permission check used by broker_publisher_may_claim. NULL allows every filter. */
-    bool (*may_claim)(struct broker_client *client, struct bytes filter, bool grants_unused);
+    bool (*may_claim)(struct broker_client *client, struct bytes filter);
     /* Used by broker_publisher_is_isolated. NULL stands for a client that is not isolated. */
     bool (*is_isolated)(struct broker_client *client, struct bytes *ret_needs);
     /* Called by broker_report_stream_use. May be NULL. */
@@ -109,9 +109,8 @@ void broker_remove_from_wait_list(struct broker_client *client);
 /* True if the publisher of the current message is also allowed to publish to `subject`. Call it
  * only inside deliver() of a local subscription. */
 bool broker_publisher_may_publish(struct broker *broker, struct bytes subject);
-/* True if that publisher may make the server store or send the subjects of `filter`. With
- * `grants_unused`, that includes the subjects of access_may_take_unused_subjects. */
-bool broker_publisher_may_claim(struct broker *broker, struct bytes filter, bool grants_unused);
+/* True if that publisher may make the server store or send the subjects of `filter`. */
+bool broker_publisher_may_claim(struct broker *broker, struct bytes filter);
 /* True if that publisher is an isolated service. Its needs are valid until deliver() returns. */
 bool broker_publisher_is_isolated(struct broker *broker, struct bytes *ret_needs);
 

@@ -9,8 +9,7 @@
  *
  * A deployed service administers the streams in its `needs`, and must not reach other subjects
  * through them. So it can name only subjects that it may use anyway, or that the stream's name
- * implies. In a cluster from before feature level 5, its stream can also store the subjects that
- * nobody else is known to use. */
+ * implies. */
 #include "jetstream_api/js_api.h"
 #include "jetstream_api/js_consumer.h"
 #include "jetstream_api/js_replay_import.h"
@@ -18,7 +17,6 @@
 #include "jetstream_api/js_streams.h"
 #include "jetstream_runtime/js_publish.h"
 #include "json_in/json_member.h"
-#include "level/level_origin.h"
 #include "subject/subject.h"
 
 #include <stdio.h>
@@ -112,35 +110,12 @@ static bool is_named_after_stream(struct bytes filter, struct bytes stream)
            !bytes_eq_str(first, "_INBOX");
 }
 
-/* False for the subjects of the server and of inboxes, and for a filter that may match them. */
-static bool is_for_applications(struct bytes filter)
-{
-    struct bytes first = BYTES_LITERAL("");
-    (void)subject_next_token(&filter, &first);
-    return subject_is_literal(first) && !bytes_has_prefix(first, BYTES_LITERAL("$")) &&
-           !bytes_eq_str(first, "_INBOX");
-}
-
-static enum err read_origin(void *ret_level, struct table_txn *txn)
-{
-    return level_read_origin(txn, ret_level);
-}
-
-static bool is_older_cluster(const struct js_request *request)
-{
-    uint32_t origin = 0;
-    return node_peek(request->edge->node_edge, 0, read_origin, &origin) == ERR_OK &&
-           origin < LEVEL_FIFTH;
-}
-
 /* Also true for an invalid filter, because no such configuration is accepted. */
-static bool may_claim(const struct js_request *request, struct bytes filter, bool grants_unused)
+static bool may_claim(const struct js_request *request, struct bytes filter)
 {
     const struct js_cached_stream *stream = js_stream_by_name(request->edge, request->stream_name);
     struct bytes subjects = stream != NULL ? stream->config.subjects : bytes_of(NULL, 0);
-    if (!subject_is_filter(filter) ||
-        broker_publisher_may_claim(request->edge->broker, filter,
-                                   grants_unused && is_for_applications(filter))) {
+    if (!subject_is_filter(filter) || broker_publisher_may_claim(request->edge->broker, filter)) {
         return true;
     }
     for (struct bytes stored; stream_filters_next(&subjects, &stored);) {
@@ -179,15 +154,14 @@ static bool reject_unclaimed_subject(const struct js_request *request)
     const json_t *config = is_nested ? json_object_get(root, "config") : root;
     const json_t *subjects = json_object_get(config, "subjects");
     struct bytes filter = json_member_text(config, "deliver_subject");
-    bool may = may_claim(request, filter, false);
+    bool may = may_claim(request, filter);
     if (may) {
         filter = find_new_republish_filter(request, config, republished);
-        may = may_claim(request, filter, false);
+        may = may_claim(request, filter);
     }
-    const bool grants_unused = json_array_size(subjects) > 0 && is_older_cluster(request);
     for (size_t i = 0; may && i < json_array_size(subjects); i++) {
         filter = json_in_text(json_array_get(subjects, i));
-        may = may_claim(request, filter, grants_unused);
+        may = may_claim(request, filter);
     }
     if (!may) {
         js_reject(request, JS_ERR_BAD_REQUEST,

@@ -2,10 +2,8 @@
  * of HTTP clients. */
 #include "jetstream_http/js_web.h"
 
-#include "access/access_subject_use.h"
 #include "jetstream_runtime/js_suspend.h"
 #include "process/process.h"
-#include "subject/subject.h"
 #include "token_cache/token_cache.h"
 #include "web/web_access.h"
 
@@ -138,13 +136,11 @@ static bool http_caller_may_publish(struct broker_client *client, struct bytes s
     return web_may(&call->request, ACCESS_SUBJECT, ACCESS_WRITE, subject);
 }
 
-static bool http_caller_may_claim(struct broker_client *client, struct bytes filter,
-                                  bool grants_unused)
+static bool http_caller_may_claim(struct broker_client *client, struct bytes filter)
 {
     const struct js_web_api_call *call = CONTAINER_OF(client, struct js_web_api_call, client);
     const struct access_holder *who = web_calling_service(call->request.http);
-    return who == NULL || web_may(&call->request, ACCESS_SUBJECT, ACCESS_WRITE, filter) ||
-           (grants_unused && access_may_take_unused_subjects(who, filter, subject_overlaps));
+    return who == NULL || web_may(&call->request, ACCESS_SUBJECT, ACCESS_WRITE, filter);
 }
 
 /* Does nothing. This client sends one message and waits for the response, so it never needs to be

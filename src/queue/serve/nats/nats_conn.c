@@ -4,12 +4,10 @@
  * operation that is incomplete at the end of a chunk, and for the rest of a chunk when the
  * connection has to wait. */
 #include "access/access_isolation.h"
-#include "access/access_subject_use.h"
 #include "clk/clk_now.h"
 #include "log/log.h"
 #include "nats/nats_priv.h"
 #include "nats/nats_websocket.h"
-#include "subject/subject.h"
 
 #include <unistd.h>
 
@@ -320,12 +318,9 @@ static bool client_is_isolated(struct broker_client *client, struct bytes *ret_n
     return true;
 }
 
-static bool client_may_claim(struct broker_client *client, struct bytes filter, bool grants_unused)
+static bool client_may_claim(struct broker_client *client, struct bytes filter)
 {
-    const struct nats_conn *conn = CONTAINER_OF(client, struct nats_conn, client);
-    return nats_may_claim(conn, filter) ||
-           (grants_unused &&
-            access_may_take_unused_subjects(nats_conn_acl_token(conn), filter, subject_overlaps));
+    return nats_may_claim(CONTAINER_OF(client, struct nats_conn, client), filter);
 }
 
 static void on_broker_resume(struct broker_client *client)
