@@ -192,8 +192,10 @@ def references_in_env_and_unknown_needs_get_a_warning() -> None:
 
 
 def plain_passwords_get_a_warning() -> None:
-    env = {"DB_PASSWORD": "hunter2", "DB_URL": "postgres://shop:hunter2@db/shop", "USE_TOKEN": "false", "JWT_SECRET": "/run/jwt"}
-    service = {"name": "shop", "build": {"context": ".", "args": {"NPM_TOKEN": "hunter2"}}, "env": env, "env_file": ".env"}
+    env = {"DB_PASSWORD": "hunter2", "DB_URL": "postgres://shop:hunter2@db/shop", "USE_TOKEN": "false", "JWT_SECRET": "/run/jwt",
+           "REPOSITORY": "https://${secret:git-token}@git.example/shop"}
+    service = {"name": "shop", "build": {"context": ".", "args": {"NPM_TOKEN": "hunter2"}}, "env": env, "env_file": ".env",
+               "generate_secrets": ["git-token"]}
     error = deploy(project({"flotilla.yaml": service, "Dockerfile": "FROM scratch", ".env": "SMTP_PASS=hunter2"}), "--check").stderr
     check("env of shop may have a password in SMTP_PASS, DB_PASSWORD, DB_URL, which" in error, error)
     check("build.args of shop may have a password in NPM_TOKEN, which" in error and "hunter2" not in error, error)

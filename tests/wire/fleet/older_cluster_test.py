@@ -17,7 +17,7 @@ from identity_test import PROGRAM, Site, read_variables  # noqa: E402
 from rig import check, run_cases, wait_until  # noqa: E402
 
 ACME = {"directory": f"https://127.0.0.1:{rig.free_ports(1)[0]}/dir"}
-WORKER = {"run": "exec sleep 999", "listen": "none", "rollout": AT_ONCE, "stop": {"delay": "0s"}}
+WORKER: dict[str, Any] = {"run": "exec sleep 999", "listen": "none", "rollout": AT_ONCE, "stop": {"delay": "0s"}}
 
 
 def cli(*args: str, given: str = "") -> str:
@@ -53,6 +53,25 @@ def references_in_env_stay_literal_unless_they_are_clearly_meant() -> None:
     expect(deploy("app", env=env, needs=["db"], project="shop")[1], "no changes")
     for name, key in ("asked", "expand_env"), ("generated", "adaptive_rollout"):
         expect(deploy(name, env={"B": "${DB_HOST}"}, needs=["db"], **{key: True})[0]["B"], "127.0.0.1")
+
+
+def a_reference_can_use_the_cluster_wide_name_of_a_need() -> None:
+    for project in "shop", "mall":  # The second service becomes mall-twin.
+        site.must("POST", "/v1/fleet/deploy", {"name": "twin", "project": project, **WORKER})
+    found, _ = deploy("front", env={"A": "${MALL_TWIN_HOST}"}, needs=["twin"], project="mall", expand_env=True)
+    check(found["A"] == found["MALL_TWIN_HOST"], found["A"])
+
+
+def check_knows_that_a_generated_secret_will_exist() -> None:
+    provides = {"URL": "${secret:unset}@${STORE_HOST}", "JDBC_URL": "${STORE_HOST}"}
+    services = {"store": {**WORKER, "generate_secrets": ["unset"], "provides": provides}, "user": {**WORKER, "needs": ["store"]}}
+    (file := site.fleet.root / "flotilla.yaml").write_text(json.dumps({"services": services}))
+    check("passed literally" not in (printed := cli("deploy", str(file), "--check")), printed)
+
+
+def the_copy_that_verifies_a_backup_keeps_literal_references() -> None:
+    copy = {"name": "copy", **WORKER, "env": {"A": "${secret:default}"}, "volumes": ["rows"], "backup": {"scratch": True}}
+    check(site.must("POST", "/v1/fleet/deploy?dry-run", copy)["literal_variable"] == "A", "the copy expands the reference")
 
 
 def only_the_key_protocol_changes_the_scheme_of_a_url() -> None:
@@ -135,7 +154,9 @@ if __name__ == "__main__":
         subprocess.run([PROGRAM, "secret", "new", secret], check=True, capture_output=True, timeout=120)
         site.node.start(secret_file=secret)
         wait_until("the feature level rises", lambda: rig.ask(site.node.http, "PUT", "/v1/flotilla/level", '{"raise": true}').status == 200)
-        sys.exit(run_cases([references_in_env_stay_literal_unless_they_are_clearly_meant, only_the_key_protocol_changes_the_scheme_of_a_url,
+        sys.exit(run_cases([references_in_env_stay_literal_unless_they_are_clearly_meant, a_reference_can_use_the_cluster_wide_name_of_a_need,
+                            check_knows_that_a_generated_secret_will_exist, the_copy_that_verifies_a_backup_keeps_literal_references,
+                            only_the_key_protocol_changes_the_scheme_of_a_url,
                             a_gateway_file_turns_off_the_certificates_that_its_author_knows, route_add_keeps_only_guards,
                             a_rule_loses_its_receiver_with_a_warning, offsite_schedule_resets_everything_but_the_retention,
                             a_stream_keeps_its_subjects_but_takes_no_others,

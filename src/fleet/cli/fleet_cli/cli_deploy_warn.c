@@ -285,10 +285,25 @@ static void warn_of_variable_reference(const struct deploy_service_definition *s
     }
 }
 
+/* --check hides the values with a generated secret from the node. In a real deployment, a reference
+ * to such a secret makes the node expand all values. */
+static bool has_dropped_reference(const struct deploy_service_definition *s)
+{
+    const json_t *sent = json_object_get(s->json, "env");
+    for (uint32_t i = 0; i < s->manifest.env.count; i++) {
+        const struct shape_item *variable = &s->manifest.env.at[i];
+        if (manifest_env_value_has(&s->manifest, variable->text, MANIFEST_ENV_SECRET) &&
+            json_object_getn(sent, (const char *)variable->name.data, variable->name.len) == NULL) {
+            return true;
+        }
+    }
+    return false;
+}
+
 void cli_deploy_warn_of_literal_env(const struct deploy_service_definition *s, const json_t *answer)
 {
     const char *name = client_text(answer, "literal_variable");
-    if (name[0] != '\0') {
+    if (name[0] != '\0' && !has_dropped_reference(s)) {
         (void)client_fail(&s->work.client, CLIENT_OK,
                           "warning: ${...} in env.%s is passed literally, because the cluster is "
                           "from before feature version 5; to expand it, add \"expand_env: true\" "

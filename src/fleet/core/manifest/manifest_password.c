@@ -63,6 +63,9 @@ static void add_password_of_url(struct bytes word, struct findings *found)
     if (bytes_has_prefix(after_scheme, BYTES_LITERAL("//"))) {
         struct bytes authority = bytes_from(after_scheme, strlen("//"));
         authority.len = bytes_find(authority, '/');
+        if (bytes_has_prefix(authority, BYTES_LITERAL("${"))) { /* it may contain a colon */
+            authority = bytes_from(authority, bytes_find(authority, '}'));
+        }
         const size_t colon = bytes_find(authority, ':');
         const size_t at = bytes_find(authority, '@');
         if (colon < at && at < authority.len) {

@@ -2,7 +2,8 @@
  *
  * References were literal text before feature level 5, and applications may expand them on their
  * own. A cluster from that time therefore expands them only if the file clearly means them:
- *   1. `expand_env` in the file decides.
+ *   1. `expand_env` in the file decides. The copy of a release that loads a dump has that
+ *      release's key, so there a missing key means false.
  *   2. A service whose newest release expands references keeps doing so.
  *   3. A value that the newest release passes literally is no evidence, unless its secret was
  *      created after that release.
@@ -85,6 +86,7 @@ static enum err find_evidence(struct table_txn *txn, const struct api_env_file *
     struct err_note note = {{0}};
     e.scoped.expand_env = true;
     const bool is_scoped =
+        manifest_env_has(m, MANIFEST_ENV_SECRET) &&
         project_scope_apply(txn, file->scope, arena, &row, &e.scoped, &note) == ERR_OK;
     e.scoped.expand_env = true; /* a project's manifest was loaded again, from a row without it */
     e.is_within_boundary =
@@ -117,10 +119,10 @@ enum err api_env_decide_expansion(struct table_txn *txn, const struct api_env_fi
     if (decision.expands && origin < LEVEL_FIFTH && !m->expand_env) {
         struct arena arena;
         manifest_arena_init(&arena);
-        const enum err err =
-            manifest_row_has(file->row, offsetof(struct manifest, expand_env), NULL)
-                ? ERR_NOT_FOUND
-                : find_evidence(txn, file, &arena);
+        const bool is_declined =
+            m->backup.scratch || m->backup.staged.count > 0 ||
+            manifest_row_has(file->row, offsetof(struct manifest, expand_env), NULL);
+        const enum err err = is_declined ? ERR_NOT_FOUND : find_evidence(txn, file, &arena);
         arena_done(&arena);
         TRY(err_ignore(err, ERR_NOT_FOUND));
         decision.expands = err == ERR_OK;

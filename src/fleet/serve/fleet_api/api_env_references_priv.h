@@ -5,7 +5,7 @@
 #include "manifest/manifest.h"
 #include "project_scope/project_scope.h"
 
-/* A service file before project_scope_apply. */
+/* A service file: before project_scope_apply if `env` has a ${secret:PATH}, and otherwise after. */
 struct api_env_file {
     struct bytes row;
     const struct manifest *manifest;

@@ -10,6 +10,7 @@
 #include "fleet_api/api_database_version_priv.h"
 #include "fleet_api/api_env_references_priv.h"
 #include "level/level.h"
+#include "manifest/manifest_env.h"
 #include "manifest/manifest_network.h"
 #include "manifest/manifest_project.h"
 #include "manifest/manifest_show.h"
@@ -217,9 +218,13 @@ static enum err parse_and_validate_service_file(struct api_look *read_job, struc
     self->is_parsed = true;
     self->project = self->manifest.project;
     TRY(decide_isolation(self, txn));
-    TRY(decide_env_expansion(self, txn));
+    /* Scoping rewrites the references to secrets only if they are expanded. It also renames
+     * `needs`, and thereby adds variables that a reference can name. */
+    const bool names_secrets = manifest_env_has(&self->manifest, MANIFEST_ENV_SECRET);
+    TRY(names_secrets ? decide_env_expansion(self, txn) : ERR_OK);
     TRY(project_scope_apply(txn, self->scope, http->arena, &self->release.manifest, &self->manifest,
                             &read_job->note));
+    TRY(names_secrets ? ERR_OK : decide_env_expansion(self, txn));
     const struct manifest *m = &self->manifest;
     TRY(check_port_count(m, &read_job->note));
     TRY(validate_log_or_metric_query("scale.on.query", m->scale.on.query, http->arena,
