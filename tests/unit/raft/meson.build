@@ -6,7 +6,7 @@ rows = [
     'with': core_rigs, 'timeout': 180},
   {'layer': 'core', 'names': ['raft_random'], 'with': core_rigs, 'timeout': 180, 'priority': 1},
   {'layer': 'io', 'names': ['store', 'store_full', 'snapshot', 'snapshot_changes', 'secret'], 'timeout': 180},
-  {'layer': 'io', 'names': ['write_back'], 'timeout': 60, 'link_args': '-Wl,--wrap=sync_file_range'},
+  {'layer': 'io', 'names': ['write_back'], 'timeout': 60, 'link_args': '-Wl,--wrap=sync_file_range,--wrap=msync'},
   {'layer': 'io', 'names': ['disk_loop'], 'backends': loop_backends, 'timeout': 120},
   {'layer': 'io', 'names': ['wal', 'wal_crash', 'wal_groups', 'wal_inspect', 'wal_scrub', 'identity'],
     'with': wal_rig, 'timeout': 120},

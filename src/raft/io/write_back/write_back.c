@@ -7,11 +7,13 @@
 #include "mem/mem.h"
 
 #include <fcntl.h>
+#include <sys/mman.h>
 #include <unistd.h>
 
 #define CHECK_EVERY CLK_S(1)
 #define JOB_TIME    CLK_MS(50)
 #define PAUSE_MIN   CLK_MS(1)
+#define WRITE_MIN   CLK_US(100) /* a faster step has found no dirty page */
 
 enum {
     STEP_BYTES = 1024 * 1024,
@@ -35,6 +37,17 @@ struct write_back {
     uint64_t end;
 };
 
+/* sync_file_range leaves the data in the disk's cache, where the next sync of the log would have to
+ * wait for all of it. msync also flushes that cache, but unlike fdatasync writes no other range. */
+static void flush_step(const struct write_back *pacer)
+{
+    void *range = mmap(NULL, STEP_BYTES, PROT_READ, MAP_SHARED, pacer->fd, (off_t)pacer->offset);
+    if (range != MAP_FAILED) {
+        (void)msync(range, STEP_BYTES, MS_SYNC);
+        (void)munmap(range, STEP_BYTES);
+    }
+}
+
 static void write_steps(struct job *job)
 {
     struct write_back *pacer = CONTAINER_OF(job, struct write_back, job);
@@ -43,6 +56,9 @@ static void write_steps(struct job *job)
     for (clk_ns now; pacer->offset < pacer->end && (now = loop_clock()) < until;) {
         (void)sync_file_range(pacer->fd, (off_t)pacer->offset, STEP_BYTES,
                               SYNC_FILE_RANGE_WRITE | SYNC_FILE_RANGE_WAIT_AFTER);
+        if (loop_clock() - now >= WRITE_MIN) {
+            flush_step(pacer);
+        }
         pacer->offset += STEP_BYTES;
         /* A shutdown waits for this job, so a stalled disk must not cause a long pause. */
         pause += min_u64(loop_clock() - now, JOB_TIME) * PAUSE_FACTOR;
@@ -99,7 +115,8 @@ struct write_back *write_back_start(const char *data_dir, const struct write_bac
     if (dir_fd < 0) {
         return NULL;
     }
-    const int fd = openat(dir_fd, "state/data.mdb", O_RDONLY | O_CLOEXEC);
+    /* msync ignores the mapping of a read-only descriptor. */
+    const int fd = openat(dir_fd, "state/data.mdb", O_RDWR | O_CLOEXEC);
     (void)close(dir_fd);
     if (fd < 0) {
         return NULL;

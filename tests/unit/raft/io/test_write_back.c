@@ -1,4 +1,4 @@
-/* Tests when and in which steps the state file is written back. sync_file_range is replaced. */
+/* Tests when and in which steps the state file is written back. The sync calls are replaced. */
 #include "jobs/jobs.h"
 #include "loop_test.h"
 #include "test_dir.h"
@@ -6,6 +6,7 @@
 
 #include <fcntl.h>
 #include <stdatomic.h>
+#include <sys/mman.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
@@ -14,18 +15,29 @@ enum {
 };
 
 static _Atomic uint64_t written_bytes;
+static _Atomic uint64_t flushed_bytes;
 static atomic_bool has_bad_step;
 
 int __wrap_sync_file_range(int fd, off_t offset, off_t bytes, unsigned flags);
+int __wrap_msync(void *range, size_t bytes, int flags);
 
 int __wrap_sync_file_range(int fd, off_t offset, off_t bytes, unsigned flags)
 {
-    (void)fd;
-    if ((uint64_t)offset != written_bytes || bytes != MIB ||
-        (flags & SYNC_FILE_RANGE_WAIT_AFTER) == 0) {
+    if ((uint64_t)offset != written_bytes || flushed_bytes != written_bytes || bytes != MIB ||
+        (flags & SYNC_FILE_RANGE_WAIT_AFTER) == 0 || (fcntl(fd, F_GETFL) & O_ACCMODE) != O_RDWR) {
         has_bad_step = true;
     }
     written_bytes += (uint64_t)bytes;
+    /* As long as a disk takes for dirty pages. */
+    for (const clk_ns until = loop_clock() + CLK_US(200); loop_clock() < until;) {
+    }
+    return 0;
+}
+
+int __wrap_msync(void *range, size_t bytes, int flags)
+{
+    (void)range;
+    flushed_bytes += flags == MS_SYNC ? bytes : 0;
     return 0;
 }
 
