@@ -19,7 +19,8 @@ enum {
     /* enough for a znode of the largest size, with its metadata */
     /* Limit (bytes): The body of a request to the HTTP API. Uploads, such as backups, releases and
      * the gateway file, have their own limits. */
-    WEB_REQUEST_BODY_MAX = 1088 * 1024
+    WEB_REQUEST_BODY_MAX = 1088 * 1024,
+    INDEXED_BYTE = 4 /* of a path, for `mounts_by_byte`: the first one after "/v1/" */
 };
 
 const struct web_config WEB_CONFIG_DEFAULT = {
@@ -74,8 +75,9 @@ static bool is_below(struct bytes path, const struct web_mount *mount)
 static struct web_frontend *door_of(const struct web *web, struct bytes path)
 {
     const struct web_mount *best = NULL;
-    for (size_t i = 0; i < web->mount_count; i++) {
-        const struct web_mount *mount = &web->mounts[i];
+    const uint8_t byte = path.len > INDEXED_BYTE ? path.data[INDEXED_BYTE] : 0;
+    for (uint32_t left = web->mounts_by_byte[byte]; left != 0; left &= left - 1) {
+        const struct web_mount *mount = &web->mounts[__builtin_ctz(left)];
         if ((best == NULL || mount->prefix.len > best->prefix.len) && is_below(path, mount)) {
             best = mount;
         }
@@ -248,6 +250,12 @@ void web_mount(struct web *web, struct bytes prefix, struct web_frontend *door)
     CHECK(web->mount_count < WEB_MOUNTS_MAX && prefix.len > 0);
     for (size_t i = 0; i < door->route_count; i++) {
         CHECK(door->routes[i].verb != 0); /* a route says who may use it */
+    }
+    _Static_assert(WEB_MOUNTS_MAX <= 32, "each mount has a bit");
+    for (size_t byte = 0; byte < COUNT_OF(web->mounts_by_byte); byte++) {
+        if (prefix.len <= INDEXED_BYTE || prefix.data[INDEXED_BYTE] == byte) {
+            web->mounts_by_byte[byte] |= UINT32_C(1) << web->mount_count;
+        }
     }
     door->web = web;
     web->mounts[web->mount_count++] = (struct web_mount){.prefix = prefix, .frontend = door};

@@ -125,9 +125,10 @@ struct web {
     struct web_config config;
     struct web_mount mounts[WEB_MOUNTS_MAX];
     size_t mount_count;
-    struct list ops;   /* struct web_op */
-    struct list waits; /* struct web_read that wait for a change */
-    struct list due;   /* the waiting reads that must be rechecked */
+    uint32_t mounts_by_byte[UINT8_MAX + 1]; /* a bit for each mount that a path's byte allows */
+    struct list ops;                        /* struct web_op */
+    struct list waits;                      /* struct web_read that wait for a change */
+    struct list due;                        /* the waiting reads that must be rechecked */
     size_t wait_count;
     uint64_t losses;     /* how often change notifications were lost */
     struct list slices;  /* struct web_slice entries that are ready to do more work */
