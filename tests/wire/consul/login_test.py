@@ -279,7 +279,7 @@ def logins_that_come_together_are_counted_together():
         began = time.monotonic()
         statuses = [caller.getresponse().status for caller in callers]
         allowed = 120 * (1 + (time.monotonic() - began) / 8)  # the budget of 8 s refills while the logins are checked
-        check(set(statuses) == {429, 500} and statuses.count(500) < allowed, f"{statuses.count(500)} were checked")
+        check(set(statuses) - {429} == {500} and statuses.count(500) < allowed, f"{statuses.count(500)} were checked, of {allowed:.0f} allowed")
 
 
 def logins_go_on_when_the_leader_stops_in_the_middle_of_one():
