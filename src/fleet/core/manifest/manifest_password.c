@@ -3,14 +3,16 @@
 
 #include "check/check.h"
 #include "secret_text/secret_text.h"
+#include "text/text.h"
+
+#define WORD_BYTES "abcdefghijklmnopqrstuvwxyz-_"
 
 enum {
-    PASSWORD_BYTES_MIN = 6, /* longer than "false" */
     MASKED_BYTES_MIN = 9,
     LIST_BYTES_MAX = 64 * 1024
 };
 
-struct findings {
+struct found_passwords {
     bool has_password;   /* also one that is too ordinary to mask */
     struct buf *to_mask; /* may be NULL */
 };
@@ -41,23 +43,51 @@ static bool is_password_name(struct bytes name)
     return false;
 }
 
-/* Skips references, paths and options, which only stand where a password could. */
-static void add_password(struct bytes value, struct findings *found)
+/* As in MYSQL_ALLOW_EMPTY_PASSWORD=1. */
+static bool is_switch(struct bytes value)
+{
+    bool is_on = false;
+    return text_read_flag(value, &is_on) == ERR_OK || bytes_eq_str(value, "0") ||
+           bytes_eq_str(value, "1");
+}
+
+/* True for $NAME, ${...} and $(...), but not for "$ecret" or a bcrypt hash. */
+static bool is_variable_reference(struct bytes value)
+{
+    const size_t dollars = count_leading(value, "$", true);
+    const struct bytes rest = bytes_from(value, dollars);
+    return dollars > 0 &&
+           (count_leading(rest, "{(", true) > 0 ||
+            count_leading(rest, "ABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789_", true) == rest.len);
+}
+
+/* A random password in Base64 can begin with a slash too, but hardly with "/word/". */
+static bool is_absolute_path(struct bytes value)
+{
+    if (!bytes_has_prefix(value, BYTES_LITERAL("/"))) {
+        return false;
+    }
+    const struct bytes rest = bytes_from(value, 1);
+    const size_t word_len = count_leading(rest, WORD_BYTES ".0123456789", true);
+    return word_len > 1 && word_len == bytes_find(rest, '/');
+}
+
+static void add_password(struct bytes value, struct found_passwords *found)
 {
     struct buf *list = found->to_mask;
-    if (value.len < PASSWORD_BYTES_MIN || count_leading(value, "$/-", true) > 0 ||
-        bytes_has_prefix(value, MANIFEST_SECRET)) {
+    if (value.len == 0 || is_switch(value) || is_variable_reference(value) ||
+        is_absolute_path(value) || bytes_has_prefix(value, MANIFEST_SECRET)) {
         return;
     }
     found->has_password |= !secret_text_needs_expansion(value);
     if (list != NULL && value.len >= MASKED_BYTES_MIN && value.len < list->max - list->len &&
-        count_leading(value, "abcdefghijklmnopqrstuvwxyz-_", true) < value.len) {
+        count_leading(value, WORD_BYTES, true) < value.len) {
         CHECK_OK(buf_append(list, value));
         CHECK_OK(buf_append(list, BYTES_LITERAL("\n")));
     }
 }
 
-static void add_password_of_url(struct bytes word, struct findings *found)
+static void add_password_of_url(struct bytes word, struct found_passwords *found)
 {
     const struct bytes after_scheme = bytes_from(word, bytes_find(word, '/'));
     if (bytes_has_prefix(after_scheme, BYTES_LITERAL("//"))) {
@@ -76,14 +106,15 @@ static void add_password_of_url(struct bytes word, struct findings *found)
 
 /* Searches a command line, a URL or a connection string. `*follows_option` says whether the
  * previous word was an option such as --password, also across calls. */
-static void add_passwords_in_text(struct bytes text, bool *follows_option, struct findings *found)
+static void add_passwords_in_text(struct bytes text, bool *follows_option,
+                                  struct found_passwords *found)
 {
     static const char SEPARATORS[] = " \t\n\"'&;?";
     while ((text = bytes_from(text, count_leading(text, SEPARATORS, true))).len > 0) {
         const struct bytes word = bytes_of(text.data, count_leading(text, SEPARATORS, false));
         const size_t equals = bytes_find(word, '=');
         const bool is_named = is_password_name(bytes_of(word.data, equals));
-        if (*follows_option) {
+        if (*follows_option && word.data[0] != '-') {
             add_password(word, found);
         } else if (is_named && equals < word.len) {
             add_password(bytes_from(word, equals + 1), found);
@@ -95,7 +126,8 @@ static void add_passwords_in_text(struct bytes text, bool *follows_option, struc
     }
 }
 
-static void add_passwords_of_variable(const struct shape_item *variable, struct findings *found)
+static void add_passwords_of_variable(const struct shape_item *variable,
+                                      struct found_passwords *found)
 {
     if (is_password_name(variable->name)) {
         add_password(variable->text, found);
@@ -106,7 +138,7 @@ static void add_passwords_of_variable(const struct shape_item *variable, struct 
 
 bool manifest_variable_has_plain_password(const struct shape_item *variable)
 {
-    struct findings found = {.to_mask = NULL};
+    struct found_passwords found = {.to_mask = NULL};
     add_passwords_of_variable(variable, &found);
     return found.has_password;
 }
@@ -114,7 +146,7 @@ bool manifest_variable_has_plain_password(const struct shape_item *variable)
 void manifest_list_plain_passwords(const struct manifest *manifest, struct buf *ret_list)
 {
     const struct shape_list commands[] = {manifest->container.entrypoint, manifest->container.args};
-    struct findings found = {.to_mask = ret_list};
+    struct found_passwords found = {.to_mask = ret_list};
     bool follows_option = false;
     buf_init(ret_list, LIST_BYTES_MAX);
     for (size_t k = 0; k < COUNT_OF(commands); k++) {

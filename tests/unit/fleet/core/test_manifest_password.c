@@ -16,6 +16,13 @@ static void expect_passwords(const struct manifest *manifest, const char *expect
     buf_done(&list);
 }
 
+static bool has_password(const char *value)
+{
+    const struct shape_item variable = {.name = BYTES_LITERAL("DB_PASSWORD"),
+                                        .text = bytes_of_str(value)};
+    return manifest_variable_has_plain_password(&variable);
+}
+
 static void variables_have_passwords_by_their_name_or_within_their_value(void **state)
 {
     static const char *const CASES[][3] = {
@@ -27,6 +34,10 @@ static void variables_have_passwords_by_their_name_or_within_their_value(void **
         {"DB_PASSWORD", "secret:shop/password", ""},
         {"DATABASE_URL", "postgres://shop:${secret:password}@db/shop", ""},
         {"JWT_SECRET", "/run/secrets/jwt", ""},
+        {"JWT_SECRET", "/k7Qm/2xVb9w==", "/k7Qm/2xVb9w==\n"},
+        {"API_TOKEN", "-k7Qm_2xVb9w", "-k7Qm_2xVb9w\n"},
+        {"DB_PASSWORD", "$ecret-2024", "$ecret-2024\n"},
+        {"DB_PASSWORD", "$POSTGRES_PASSWORD", ""},
         {"ROUTING_KEY", "orders.created", ""},
         {"PEER", "http://orders:123456789/a@b", ""},
     };
@@ -38,6 +49,20 @@ static void variables_have_passwords_by_their_name_or_within_their_value(void **
     }
 }
 
+static void short_passwords_count_but_switches_and_references_do_not(void **state)
+{
+    static const char *const PASSWORDS[] = {"root", "1234", "x", "$2a$10$N9qo8uLOick", "/x/9Qm"};
+    static const char *const OTHERS[] = {"",      "yes",         "False",   "1", "${db.password}",
+                                         "$${X}", "$(cat file)", "/jwt.pem"};
+    (void)state;
+    for (size_t i = 0; i < COUNT_OF(PASSWORDS); i++) {
+        assert_true(has_password(PASSWORDS[i]));
+    }
+    for (size_t i = 0; i < COUNT_OF(OTHERS); i++) {
+        assert_false(has_password(OTHERS[i]));
+    }
+}
+
 static void commands_have_passwords_in_their_options(void **state)
 {
     const struct shape_item args[] = {{.name = BYTES_LITERAL("--requirepass")},
@@ -46,16 +71,19 @@ static void commands_have_passwords_in_their_options(void **state)
     (void)state;
     expect_passwords(&(struct manifest){.container.args = {.at = args, .count = COUNT_OF(args)}},
                      "hunter2hunter\n");
-    expect_passwords(&(struct manifest){.run = BYTES_LITERAL(
-                                            "java -Ddb.password='first-2024' --token second-2024 "
-                                            "--no-password --port=123456789 shop-1.0.jar")},
-                     "first-2024\nsecond-2024\n");
+    expect_passwords(
+        &(struct manifest){
+            .run = BYTES_LITERAL(
+                "java -Ddb.password='first-2024' --token second-2024 "
+                "--no-password --port=123456789 --no-password --token=third-2024 shop-1.0.jar")},
+        "first-2024\nsecond-2024\nthird-2024\n");
 }
 
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(variables_have_passwords_by_their_name_or_within_their_value),
+        cmocka_unit_test(short_passwords_count_but_switches_and_references_do_not),
         cmocka_unit_test(commands_have_passwords_in_their_options)};
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
