@@ -123,6 +123,6 @@ static const struct cli_topic TOPIC = {"offsite", "Off-site backups",
 
 const struct cli_table OFFSITE_CLI = {
     .topics = {&TOPIC},
-    CLI_OPTIONS(offsite_options, .config = LOCAL_NODE_SETTINGS, .nodes = 1, .wait_s = 900, .idle_timeout_s = 3600, .is_released_command = true)};
+    CLI_OPTIONS(offsite_options, .config = LOCAL_NODE_SETTINGS, .nodes = 1, .wait_s = 900, .idle_timeout_s = 3600, .is_offsite_command = true)};
 
 /* clang-format on */

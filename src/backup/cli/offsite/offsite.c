@@ -199,8 +199,8 @@ int offsite_set_schedule(struct offsite_command_context *o)
                    ? use_cluster_location(o)
                    : offsite_list_snapshots_by_tag(o, OFFSITE_TAG, &backups));
     bool resets = false;
-    CLIENT_TRY(options->is_released_command ? client_is_older_cluster(o->client, &resets)
-                                            : CLIENT_OK);
+    CLIENT_TRY(options->is_offsite_command ? client_is_older_cluster(o->client, &resets)
+                                           : CLIENT_OK);
     if (schedule == NULL) {
         schedule = resets ? "" : client_text(status, "schedule");
     }

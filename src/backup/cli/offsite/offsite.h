@@ -91,8 +91,8 @@ struct offsite_options {
     uint64_t keep;
     uint64_t nodes;
     uint64_t wait_s;
-    uint64_t idle_timeout_s;  /* 0 for none */
-    bool is_released_command; /* `offsite`, on which older scripts rely, and not `backups` */
+    uint64_t idle_timeout_s; /* 0 for none */
+    bool is_offsite_command; /* not `backups`; older scripts rely on its defaults */
     bool logs;
     bool state_only;
     bool dump;

@@ -136,7 +136,7 @@ static bool is_of_recreated_volume(const struct restore_plan *plan, const char *
 
 /* A new, empty volume soon has its own backup, which would hide the removed volume's data. */
 static int check_backup_after_removal(const struct restore_plan *plan, const char *name,
-                                      const json_t *part, bool is_released_command)
+                                      const json_t *part, bool is_offsite_command)
 {
     struct offsite_command_context *o = plan->o;
     const char *cluster = ""; /* a repository may be shared */
@@ -159,16 +159,16 @@ static int check_backup_after_removal(const struct restore_plan *plan, const cha
             earlier = client_text(backup, "short_id");
         }
     }
-    return client_fail(o->client, is_released_command ? CLIENT_OK : CLIENT_FAILED,
+    return client_fail(o->client, is_offsite_command ? CLIENT_OK : CLIENT_FAILED,
                        "%s volume %s was removed and created again. For the data of the new "
                        "volume, pass --backup %s, and for that of the removed one, --backup %s",
-                       is_released_command ? "warning:" : "nothing was changed, because", name,
+                       is_offsite_command ? "warning:" : "nothing was changed, because", name,
                        client_text(part, "backup"),
                        earlier != NULL ? earlier : "with an ID from flotilla backups list");
 }
 
 /* Prints the age of the data, and fails if a dump has no service to load it. */
-static int describe_targets(const struct restore_plan *plan, bool is_released_command)
+static int describe_targets(const struct restore_plan *plan, bool is_offsite_command)
 {
     OFFSITE_FOREACH_KEY (at, plan->targets) {
         const char *name = json_object_iter_key(at);
@@ -178,7 +178,7 @@ static int describe_targets(const struct restore_plan *plan, bool is_released_co
                           offsite_format_age(plan->o, client_text(part, "time")),
                           offsite_consistency_warning(part),
                           plan->o->options->as == NULL ? " Later changes are lost." : "");
-            CLIENT_TRY(check_backup_after_removal(plan, name, part, is_released_command));
+            CLIENT_TRY(check_backup_after_removal(plan, name, part, is_offsite_command));
         }
     }
     JSON_IN_FOREACH (volume, json_object_get(plan->volumes, CLI_ANONYMOUS_VOLUMES)) {
@@ -207,7 +207,7 @@ static const char *find_absent_node(const struct restore_plan *plan)
     return NULL;
 }
 
-static int confirm_plan(const struct restore_plan *plan, bool is_released_command)
+static int confirm_plan(const struct restore_plan *plan, bool is_offsite_command)
 {
     const struct offsite_command_context *o = plan->o;
     const char *absent = find_absent_node(plan);
@@ -221,13 +221,13 @@ static int confirm_plan(const struct restore_plan *plan, bool is_released_comman
                           "or both copies of the data accept writes",
                           absent);
     }
-    if (absent != NULL && !is_released_command && !o->options->old_machine_is_off) {
+    if (absent != NULL && !is_offsite_command && !o->options->old_machine_is_off) {
         CLIENT_TRY(cli_needs_confirmation(o->work)
                        ? cli_confirm(o->work, "Is the machine of %s turned off?", absent)
                        : client_next(client_fail(o->client, CLIENT_FAILED, "nothing was changed"),
                                      "when that machine is off, run this command again with "
                                      "--old-machine-is-off"));
-    } else if (is_released_command && json_object_size(plan->lost) > 0 && !o->work->options.yes &&
+    } else if (is_offsite_command && json_object_size(plan->lost) > 0 && !o->work->options.yes &&
                !cli_needs_confirmation(o->work)) {
         return client_next(
             client_fail(o->client, CLIENT_FAILED,
@@ -315,12 +315,12 @@ static void print_next_steps(const struct restore_plan *plan)
     }
 }
 
-static int run_plan(const struct restore_plan *plan, bool is_released_command)
+static int run_plan(const struct restore_plan *plan, bool is_offsite_command)
 {
     struct offsite_command_context *o = plan->o;
     CLIENT_TRY(o->options->node != NULL ? require_live_node(o, o->options->node) : CLIENT_OK);
-    CLIENT_TRY(describe_targets(plan, is_released_command));
-    CLIENT_TRY(confirm_plan(plan, is_released_command));
+    CLIENT_TRY(describe_targets(plan, is_offsite_command));
+    CLIENT_TRY(confirm_plan(plan, is_offsite_command));
     CLIENT_TRY(json_object_size(plan->lost) > 0 ? check_node_removal_is_safe(plan) : CLIENT_OK);
     if (json_object_size(plan->services) > 0) {
         offsite_print("Stopping the services. If this command is interrupted, run it again.");

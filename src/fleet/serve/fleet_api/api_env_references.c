@@ -17,7 +17,7 @@
 #include "secret_store/secret_store.h"
 
 /* What a decision by the rules 2 to 4 depends on. */
-struct evidence {
+struct expansion_evidence {
     struct table_txn *txn;
     bool has_new_keys;
     struct manifest scoped; /* the file with its cluster-wide names, if it were expanded */
@@ -26,7 +26,7 @@ struct evidence {
     clk_ms newest_ms;
 };
 
-static enum err load_newest_release(struct evidence *e, struct arena *arena)
+static enum err load_newest_release(struct expansion_evidence *e, struct arena *arena)
 {
     struct fleet_row row;
     const char *reason = NULL;
@@ -36,7 +36,7 @@ static enum err load_newest_release(struct evidence *e, struct arena *arena)
     return manifest_load(row.release.manifest, arena, &e->newest, &reason);
 }
 
-static bool is_in_newest_release(const struct evidence *e, struct bytes value)
+static bool is_in_newest_release(const struct expansion_evidence *e, struct bytes value)
 {
     for (uint32_t i = 0; i < e->newest.env.count; i++) {
         if (bytes_eq(e->newest.env.at[i].text, value)) {
@@ -48,7 +48,7 @@ static bool is_in_newest_release(const struct evidence *e, struct bytes value)
 
 /* Returns ERR_OK if the references in `written` are clearly meant, and ERR_NOT_FOUND if not.
  * `scoped` is the same value with cluster-wide paths. */
-static enum err find_meant_reference(const struct evidence *e, struct bytes written,
+static enum err find_meant_reference(const struct expansion_evidence *e, struct bytes written,
                                      struct bytes scoped)
 {
     const bool was_literal = is_in_newest_release(e, written);
@@ -78,10 +78,10 @@ static enum err find_evidence(struct table_txn *txn, const struct api_env_file *
                               struct arena *arena)
 {
     const struct manifest *m = file->manifest;
-    struct evidence e = {.txn = txn,
-                         .has_new_keys =
-                             fleet_deploy_command_kind(file->row) == FLEET_CMD_DEPLOY_FIFTH,
-                         .scoped = *m};
+    struct expansion_evidence e = {.txn = txn,
+                                   .has_new_keys = fleet_deploy_command_kind(file->row) ==
+                                                   FLEET_CMD_DEPLOY_FIFTH,
+                                   .scoped = *m};
     struct bytes row = file->row;
     struct err_note note = {{0}};
     e.scoped.expand_env = true;
