@@ -7,6 +7,7 @@ service_network_test.py FLOTILLA [CASE...]: prints TAP. Needs root, tcpdump, Red
 """
 
 import contextlib
+import functools
 import pathlib
 import signal
 import socket
@@ -91,6 +92,11 @@ def in_web(script: str, expected: int | None = 0) -> str:
     return site.flotilla("exec", "web", "--", "sh", "-c", script, expected=expected).strip()
 
 
+def one_connection_reaches_every_instance(address: str, expected: int | None = 0) -> bool:
+    """The balancer avoids an instance for some seconds after one slow response, so a single round can miss one."""
+    return len(set(in_web(f'curl -sS "{address}/who?[1-30]"', expected).split())) == 3
+
+
 def instances(name: str) -> list[Any]:
     return [one for one in site.machines[0].api(f"/v1/fleet/services/{name}")["instances"] if one["alive"]]
 
@@ -151,7 +157,7 @@ def names_work_in_processes_jobs_release_commands_and_exec() -> None:
 
 def each_request_to_an_http_service_passes_the_proxy() -> None:
     for address in "http://api", "http://$API_HOST:$API_PORT", "$API_URL":
-        equal(len(set(in_web(f'curl -sS "{address}/who?[1-30]"').split())), 3)
+        wait_until(f"one connection to {address} reaches every instance", functools.partial(one_connection_reaches_every_instance, address), 60, 0.2)
     equal(in_web("curl -sS -H 'Host: tenant.example' http://api/host"), "tenant.example")
     equal(in_web("head -c 120000000 /dev/zero | curl -sS --data-binary @- http://api/count"), "120000000")
     has(in_web('curl -sS --path-as-is "$API_URL/../web/who"'), "path_traversal")
@@ -200,7 +206,7 @@ def a_reload_loses_no_request_and_a_crash_leaves_tcp() -> None:
         has(client.communicate(timeout=60)[0], "api-")
     first.sh("rm /run/systemd/system/flotilla.service.d/stay-down.conf; systemctl daemon-reload; systemctl start flotilla")
     site.wait_healthy()
-    wait_until("the proxy is back", lambda: len(set(in_web('curl -sS "http://api/who?[1-30]"', None).split())) == 3, 60, 0.2)
+    wait_until("the proxy is back", lambda: one_connection_reaches_every_instance("http://api", None), 60, 0.2)
 
 
 def env_refers_to_needs_and_secrets() -> None:
