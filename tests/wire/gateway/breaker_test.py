@@ -46,6 +46,8 @@ def statuses(node, name, count, method="GET"):
 
 def a_failing_instance_is_left_alone_and_probed_back():
     node = CLUSTER.nodes[0]
+    # After one slow probe, the default balancer would avoid the recovered instance for seconds.
+    check(rig.ask(node.http, "PUT", "/v1/flotilla/gateway", "services: {flaky: {balance: round-robin}}").status == 200, "the file is taken")
     good, bad = service("flaky", 2)
     bad.status, before = 502, bad.requests
     wait_until("it has failed five times", lambda: ask(node, "flaky").status in (200, 502) and bad.requests == before + 5)
