@@ -136,7 +136,8 @@ static bool is_answer_of(const char *answer, const struct dev_instance *instance
     return strcmp(answer, expected) == 0;
 }
 
-/* Requests through all gateways; both instances answer. */
+/* Sends requests through all gateways until both instances have responded. That can take seconds,
+ * because the balancer avoids an instance after a slow response. */
 static void step_spread(struct tour *tour)
 {
     struct dev *dev = tour->dev;
@@ -146,8 +147,10 @@ static void step_spread(struct tour *tour)
     char text[256];
     const struct dev_instances hello = dev_fleet_instances(dev, "hello");
     clk_ns began = dev_now();
-    for (uint32_t i = 0; i < SPREAD_REQUESTS; i++) {
-        const char *gateway = dev->places[i % dev->node_count].gateway;
+    unsigned sent = 0;
+    while (sent < SPREAD_REQUESTS ||
+           ((one == 0 || two == 0) && dev_now() < began + CLK_S(WAIT_S) && dev_sleep(dev, POLL_MS))) {
+        const char *gateway = dev->places[sent++ % dev->node_count].gateway;
         if (dev_ask(gateway, false, "/", NULL, answer, sizeof(answer)) == 200) {
             one += is_answer_of(answer, &hello.at[0]);
             two += is_answer_of(answer, &hello.at[1]);
@@ -155,10 +158,10 @@ static void step_spread(struct tour *tour)
     }
     (void)snprintf(
         text, sizeof(text),
-        "gateway: %d requests through %u gateways: %s served %u, %s %u; %.0f ms in total",
-        SPREAD_REQUESTS, dev->node_count, hello.at[0].id, one, hello.at[1].id, two,
+        "gateway: %u requests through %u gateways: %s served %u, %s %u; %.0f ms in total",
+        sent, dev->node_count, hello.at[0].id, one, hello.at[1].id, two,
         dev_ms_since(began));
-    say(tour, one > 0 && two > 0 && one + two == SPREAD_REQUESTS, text);
+    say(tour, one > 0 && two > 0 && one + two == sent, text);
 }
 
 static void step_kv(struct tour *tour)
