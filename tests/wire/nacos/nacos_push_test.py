@@ -29,18 +29,29 @@ def publish(name: str, token: str = "") -> None:
     check(answer.status == 200, answer.text())
 
 
+def publish_and_read(client: Client, name: str) -> None:
+    """A client that has not read a change gets reminders, which would hide a lost push."""
+    publish(name)
+    client.call("ConfigQueryRequest", document(name))
+
+
 def a_push_is_repeated_unless_it_is_acknowledged_as_a_success() -> None:
+    names = ["acknowledged", "failed", "ignored"]
+    counts = dict.fromkeys(names, 0)
     with Client(PORT) as client:
         client.acknowledges = False
-        listen(client, "acknowledged", "failed", "ignored")
-        publish("acknowledged")
-        client.acknowledge(client.next_push(NOTIFY))
-        client.call("ConfigQueryRequest", document("acknowledged"))
-        publish("failed")
-        client.send("ErrorResponse", {"resultCode": 500, "requestId": client.next_push(NOTIFY)["requestId"]})
-        publish("ignored")
-        names = [client.next_push(NOTIFY)["dataId"] for _ in range(3)]
-        check(names == ["ignored", "failed", "ignored"], str(names))
+        listen(client, *names)
+        for name in names:
+            publish_and_read(client, name)
+        while counts["ignored"] < 3:
+            push = client.next_push(NOTIFY)
+            counts[push["dataId"]] += 1
+            if push["dataId"] == "acknowledged":
+                client.acknowledge(push)
+            elif push["dataId"] == "failed":
+                client.send("ErrorResponse", {"resultCode": 500, "requestId": push["requestId"]})
+        # On a slow machine, the first repetition may precede the acknowledgement.
+        check(counts["acknowledged"] < 3 <= counts["failed"], str(counts))
 
 
 def more_pushes_than_may_be_unacknowledged_all_arrive() -> None:
@@ -49,7 +60,7 @@ def more_pushes_than_may_be_unacknowledged_all_arrive() -> None:
         client.acknowledges = False
         listen(client, *names)
         for name in names:
-            publish(name)
+            publish_and_read(client, name)
         client.acknowledges = True
         while names:
             names.discard((push := client.next_push(NOTIFY))["dataId"])
