@@ -2,6 +2,7 @@
 """Service discovery of Nacos clients on one node. nacos_naming_test.py FLOTILLA [CASE...]."""
 
 import collections
+import itertools
 import json
 import pathlib
 import socket
@@ -50,9 +51,10 @@ def a_registration_replaces_the_connections_previous_one_without_a_gap() -> None
     with Client(PORT) as watcher, Client(PORT) as provider:
         register(provider, "swap", instance(1))
         subscribe(watcher, "swap")
-        for ports in {2}, set(range(2, 300)), {3, 4}:
-            register_batch(provider, "swap", [instance(port) for port in ports])
-            wait_push(watcher, ports, lambda info: check(info["hosts"], "an empty list was pushed"))
+        # An instance that stays comes last in its batch, so an early release would remove it for a while.
+        for old, new in itertools.pairwise([{1}, {2}, set(range(2, 300)), set(range(2, 301)), {3, 4}]):
+            register_batch(provider, "swap", [instance(port) for port in sorted(new, reverse=True)])
+            wait_push(watcher, new, lambda info: check(info["hosts"] and old & new <= healthy_ports(info), "a pushed list has a gap"))
         deregister(provider, "swap", instance(3))
         wait_push(watcher, set())
         deregister(provider, "swap", instance(3))
