@@ -75,29 +75,32 @@ def both_protocols_work_over_tls() -> None:
 
 
 def an_upgrade_keeps_both_ports_open() -> None:
-    failures: list[OSError] = []
+    failures: list[Exception] = []
     is_over = threading.Event()
 
-    def connect_again_and_again() -> None:
-        while not is_over.wait(0.01):
+    def connect_again_and_again(port: int) -> None:
+        """Each port has its own thread, because a request to an open port waits until the upgrade is over."""
+        while not is_over.wait(0.002):
             try:
-                for port in (node.nacos, node.nacos + GRPC_OFFSET):
-                    check(http(port, "GET", HEALTH).status == 200, "no response")
-            except OSError as error:
+                check(http(port, "GET", HEALTH).status == 200, "no response")
+            except Exception as error:  # the main thread reports it
                 failures.append(error)
 
     with Cluster(PROGRAM, 1) as cluster, Client(cluster.nodes[0].nacos) as client:
-        node, prober = cluster.nodes[0], threading.Thread(target=connect_again_and_again)
+        node = cluster.nodes[0]
+        probers = [threading.Thread(target=connect_again_and_again, args=(port,)) for port in (node.nacos, node.nacos + GRPC_OFFSET)]
         old, node.process = node.process, None
-        prober.start()
+        for prober in probers:
+            prober.start()
         try:
             node.start(take_over="true")
             client.next_push("ConnectResetRequest")
             wait_until("the old process ends", lambda: old.poll() == 0)
         finally:
             is_over.set()
-            prober.join()
-        check(not failures, str(failures))
+            for prober in probers:
+                prober.join()
+        check(not failures, str(failures[:3]))
         Client(node.nacos).close()
 
 
