@@ -30,6 +30,7 @@ def an_orderly_stop_deregisters_nothing() -> None:
 def a_killed_node_loses_only_the_clients_that_do_not_return() -> None:
     """The client of port 1 moves to another node, that of port 2 dies, and that of port 3 is on another node from the start."""
     first, second, third = CLUSTER.nodes
+    started_at = time.monotonic()
     with Client(first.nacos) as moving, Client(first.nacos) as dying, Client(second.nacos) as idle, Client(third.nacos) as watcher:
         for port, client in enumerate((moving, dying, idle), 1):
             register(client, "orders", instance(port))
@@ -43,6 +44,7 @@ def a_killed_node_loses_only_the_clients_that_do_not_return() -> None:
             after = subscribe(moved, "orders")
             check(healthy_ports(after) == {1, 2, 3} and after["lastRefTime"] > before["lastRefTime"], str(after))
             wait_push(watcher, {1, 3}, lambda info: check({1, 3} <= healthy_ports(info), f"an instance has flickered: {info}"), 40)
+            check(time.monotonic() - started_at > 20, "a client that needs longer to return would have been removed")
             rig.check_calm(time.monotonic() - killed_at < 35, "the dead client has stayed too long")
 
 
