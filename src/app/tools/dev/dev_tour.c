@@ -147,9 +147,10 @@ static void step_spread(struct tour *tour)
     char text[256];
     const struct dev_instances hello = dev_fleet_instances(dev, "hello");
     clk_ns began = dev_now();
+    const clk_ns until = began + CLK_S(WAIT_S);
     unsigned sent = 0;
     while (sent < SPREAD_REQUESTS ||
-           ((one == 0 || two == 0) && dev_now() < began + CLK_S(WAIT_S) && dev_sleep(dev, POLL_MS))) {
+           ((one == 0 || two == 0) && dev_now() < until && dev_sleep(dev, POLL_MS))) {
         const char *gateway = dev->places[sent++ % dev->node_count].gateway;
         if (dev_ask(gateway, false, "/", NULL, answer, sizeof(answer)) == 200) {
             one += is_answer_of(answer, &hello.at[0]);
