@@ -13,6 +13,7 @@ import sys
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / "lib"))
 from assertions import equal, has  # noqa: E402
+from fleet_rig import SERVICE  # noqa: E402
 from production import DOMAIN, Machine, Production, run_cases  # noqa: E402
 from rig import Failure, check, wait_until  # noqa: E402
 
@@ -90,15 +91,22 @@ def a_start_during_a_slow_stop_starts_the_services_again() -> None:
 
 
 def an_added_machine_keeps_its_data_and_its_firewall_after_a_power_cut() -> None:
+    """The node sets its rules after it has started. Until then it must start no service, which a failing nft shows."""
     spare = site.add_machine()
     has(site.cluster_up(*site.machines), "tolerates one node failure")
     site.flotilla("kv", "put", "key", "value")
+    site.deploy("guarded", place={"require": ["node=n3"]})
+    spare.sh("mv /usr/sbin/nft /usr/sbin/nft.real && ln -s /bin/false /usr/sbin/nft")
     spare.power_off()
     has(spare.log(), "flotilla.service")
     spare.boot()
+    wait_until("the service waits", lambda: "waiting for the node's firewall" in site.machines[0].request("GET", "/v1/fleet/services/guarded").text(), 60, 0.1)
+    check(SERVICE.name not in spare.run("ps", "-eo", "args"), "a service runs without the firewall")
+    spare.run("mv", "/usr/sbin/nft.real", "/usr/sbin/nft")
+    wait_until("the service runs", lambda: SERVICE.name in spare.run("ps", "-eo", "args"), 60, 0.1)
+    has(spare.run("nft", "list", "ruleset"), site.machines[0].public)
     site.wait_healthy()
     equal(spare.request("GET", "/v1/kv/key?raw").text(), "value")
-    has(spare.run("nft", "list", "ruleset"), site.machines[0].public)
 
 
 if __name__ == "__main__":
