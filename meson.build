@@ -1,7 +1,7 @@
 # Flotilla: one C program that is a small team's whole microservice platform.
 # The source is in src/SUBSYSTEM/LAYER/MODULE; src/meson.build makes one static library of each layer.
 project('flotilla', 'c',
-  version: '0.5.0',
+  version: '0.6.0',
   meson_version: '>=1.0.0',
   default_options: ['c_std=gnu17', 'warning_level=0', 'optimization=2', 'debug=true', 'b_ndebug=false'])
 

@@ -21,8 +21,9 @@ enum {
     LEVEL_SECOND = 2,          /* released as 8efb36d0 */
     LEVEL_THIRD = 3,           /* released as 472fc8fa */
     LEVEL_FOURTH = 4,          /* released as 0ae66464 */
-    LEVEL_FIFTH = 5,           /* not released yet: new and changed commands go here */
-    LEVEL_NEWEST = LEVEL_FIFTH /* the highest feature level that this binary supports */
+    LEVEL_FIFTH = 5,           /* released as 19f96ad9 */
+    LEVEL_SIXTH = 6,           /* not released yet: new and changed commands go here */
+    LEVEL_NEWEST = LEVEL_SIXTH /* the highest feature level that this binary supports */
 };
 
 /* Encodes the body of the SETTING_CMD_PUT that activates a feature level above LEVEL_FIRST.
