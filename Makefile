@@ -45,7 +45,7 @@ Everyday:
 Packaging and maintenance:
   deb                   Build the package and static binary of the last commit into build/deb; ARCH=arm64 cross-builds
   static                Build build-static/flotilla, a static binary for other distributions
-  check-fresh           Run ./run and ./test in a minimal Debian; DEBIAN=12 or 13 selects the release
+  check-fresh           Run ./install, ./run and ./test in a minimal Debian; DEBIAN=12 or 13 selects the release
   check-released        Build every released version, and run the tests that need one
   check-package         Install, upgrade (from BEFORE=HEAD~1) and purge the package; DEBIAN=13, VM=1 for qemu
   check-package-wire    Run the wire tests against the package's optimized binary
@@ -165,9 +165,11 @@ check-released: $(MESON_BUILD)
 coverage:
 	tools/coverage $(SUBSYSTEM)
 
+# This rule always runs, because ./run and ./install create the directory without the packages of the tests.
+.PHONY: $(MESON_BUILD)
 $(MESON_BUILD):
-	tools/bootstrap --test
-	meson setup build
+	@tools/bootstrap --test
+	@test -f $@ || meson setup build
 
 sim: $(MESON_BUILD)
 	ninja -C build sim sim-ap-store sim-logs sim-fleet
@@ -254,7 +256,6 @@ instruction-baseline: $(MESON_BUILD)
 bench: $(MESON_BUILD)
 	tools/bootstrap --bench --test
 	bench/peers etcd haproxy nats-server nginx zookeeper
-	meson setup --reconfigure build >build/reconfigure.log
 	ninja -C build flotilla tests/chaos/fabric $(addprefix bench/,load logs_load queue_load responder sync_probe upstream)
 	bench/report
 
@@ -267,7 +268,6 @@ bench-general: $(MESON_BUILD)
 bench-raft: $(MESON_BUILD)
 	tools/bootstrap --bench
 	bench/peers etcd zookeeper
-	meson setup --reconfigure build >build/reconfigure.log
 	ninja -C build
 	bench/raft
 
@@ -415,7 +415,6 @@ witness-otel: $(MESON_BUILD)
 bench-zookeeper: $(MESON_BUILD)
 	tools/bootstrap --bench
 	bench/peers zookeeper
-	meson setup --reconfigure build >build/reconfigure.log
 	ninja -C build
 	bench/zookeeper
 
@@ -651,7 +650,9 @@ check-arm64: $(MESON_BUILD)
 	ninja -C build flotilla
 	python3 tests/package/foreign.py "$$(tools/deb arm64)" "$${DEB_DIR:-build/deb}/root-arm64" build/flotilla
 
-install: $(MESON_BUILD)
+install:
+	tools/bootstrap
+	test -f $(MESON_BUILD) || meson setup build
 	meson configure build -Dprefix=$(PREFIX)
 	ninja -C build flotilla man1 flotilla.bash _flotilla flotilla.fish
 	DESTDIR=$(DESTDIR) meson install -C build --no-rebuild

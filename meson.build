@@ -7,6 +7,7 @@ project('flotilla', 'c',
 
 cc = meson.get_compiler('c')
 profile = get_option('profile')
+subdir('tools/installed')
 
 # One list for both compilers; what a compiler does not know is dropped.
 warnings = [
@@ -73,7 +74,7 @@ elif profile == 'fuzz'
   link_args += ['-fsanitize=address,undefined']
 endif
 # With lld, the hundreds of test programs are linked in a third of the time. The release binary keeps the default linker.
-test_link_args = cc.get_supported_link_arguments('-fuse-ld=lld')
+test_link_args = cc.links(empty_program, args: ['-fuse-ld=lld', uncached], name: 'lld') ? ['-fuse-ld=lld'] : []
 if profile != 'release'
   link_args += test_link_args
 endif

@@ -35,7 +35,6 @@ executable('sync_probe', 'sync_probe.c')
 executable('paced_load', 'paced_load.c', 'measure.c', dependencies: [base_dep])
 executable('responder', 'responder.c')
 executable('watchers', 'watchers.c')
-# By pkg-config, because Meson remembers for ever that a header was missing.
 raft_dep = dependency('raft', required: false)
 uv_dep = dependency('libuv', required: false)
 if raft_dep.found() and uv_dep.found()
@@ -43,7 +42,7 @@ if raft_dep.found() and uv_dep.found()
 endif
 # On ZooKeeper's C client without threads. Its own headers would push out those of the tests' client, which are the same.
 zookeeper_st = ['-l:libzookeeper_st.so.2']
-if cc.has_header('zookeeper/zookeeper.h') and cc.links('int main(void) { return 0; }', args: zookeeper_st)
+if cc.has_header('zookeeper/zookeeper.h', args: uncached) and cc.links(empty_program, args: [zookeeper_st, uncached])
   executable('zookeeper_load', 'zookeeper_load.c', dependencies: [base_dep], link_args: zookeeper_st,
     include_directories: include_directories('/usr/include/zookeeper', is_system: true))
 endif

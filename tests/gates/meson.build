@@ -34,5 +34,7 @@ test('runner_retries', python, args: [files('test_retries.py')], suite: 'gate', 
   env: {'PYTHONDONTWRITEBYTECODE': '1'})
 test('bench_report', python, args: [files('test_bench_report.py')], suite: 'gate', protocol: 'tap', timeout: 180,
   env: {'PYTHONDONTWRITEBYTECODE': '1'})
+test('build_installed', python, args: [files('test_installed.py')], suite: 'gate', protocol: 'tap', timeout: 180,
+  env: {'PYTHONDONTWRITEBYTECODE': '1'})
 test('build_progress', python, args: [files('test_progress.py')], suite: 'gate', protocol: 'tap', timeout: 90,
   env: {'PYTHONDONTWRITEBYTECODE': '1'})

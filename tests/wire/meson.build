@@ -24,7 +24,7 @@ wire_build = meson.current_build_dir()
 planted_bugs = executable('planted_bugs', 'clients/planted_bugs.c', dependencies: io_dep, link_args: test_link_args)
 
 # Clients in C, if their libraries are installed.
-zookeeper_mt_dep = cc.find_library('zookeeper_mt', has_headers: 'zookeeper/zookeeper.h', required: false)
+zookeeper_mt_dep = cc.find_library('zookeeper_mt', has_headers: 'zookeeper/zookeeper.h', header_args: uncached, required: false)
 zookeeper_c = []
 if zookeeper_mt_dep.found()
   zookeeper_c = executable('zookeeper_c', 'clients/zookeeper_c.c', c_args: '-DTHREADED',
