@@ -16,10 +16,11 @@ import jute
 import rig
 from rig import check, wait_until
 
-FIRST, SECOND, THIRD, FOURTH = "c1cb34e", "8efb36d0", "472fc8fa", "0ae66464"
+FIRST, SECOND, THIRD, FOURTH, FIFTH = "c1cb34e", "8efb36d0", "472fc8fa", "0ae66464", "19f96ad9"
 COMMITS = {FIRST: "c1cb34eeb6e638cebdadf30df90f0dd061658062", SECOND: "8efb36d0c620680ce0e75cc6aa56674ed372c4b2",
-           THIRD: "472fc8fa7655bc832e7481134f8d956d50cc3c8d", FOURTH: "0ae66464b77f48a26eb7f62cce03bf9ab23031f0"}
-LEVELS = {FIRST: 1, SECOND: 2, THIRD: 3, FOURTH: 4}
+           THIRD: "472fc8fa7655bc832e7481134f8d956d50cc3c8d", FOURTH: "0ae66464b77f48a26eb7f62cce03bf9ab23031f0",
+           FIFTH: "19f96ad9dc7a9d81e1cd9ecb836aaeb85f89a9a6"}
+LEVELS = {FIRST: 1, SECOND: 2, THIRD: 3, FOURTH: 4, FIFTH: 5}
 *OLDER, LATEST = COMMITS
 NOT_CHOSEN = "the seed has chosen another older release; make check-released runs all"  # tools/run_tests.py accepts this skip
 NEWEST = 6  # the feature level of the program under test

@@ -211,7 +211,7 @@ def an_upgrade_stops_at_the_first_problem_and_resumes():
     m[2].sh("sed -i /unknown-key/d /etc/flotilla/flotilla.yaml")
     output = laptop("flotilla cluster upgrade root@m1 root@m2 root@m3 --from new.deb")
     print("".join(f"# {line}\n" for line in output.splitlines()), end="")
-    has(output, "still at feature version 4 of 5", "members level --raise")
+    has(output, "still at feature version 5 of 6", "members level --raise")
 
 
 def a_cluster_that_was_made_by_hand_is_secured_from_one_of_its_machines():
@@ -225,7 +225,7 @@ def a_cluster_that_was_made_by_hand_is_secured_from_one_of_its_machines():
     m[2].sh("! flotilla kv get old")
     serves_hello(2)
     output = m[1].sh("flotilla cluster upgrade")
-    check("Upgrading" not in output and "at feature version 5" in output, output)
+    check("Upgrading" not in output and "at feature version 6" in output, output)
 
 
 STORIES = {

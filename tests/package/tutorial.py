@@ -295,11 +295,6 @@ def a_redirect_keeps_the_certificates() -> None:
     check_redirect(f"www.{HOST}")
 
 
-def a_redirect_on_released_nodes_must_repeat_the_certificates() -> None:
-    has(site.run("echo 'routes: []' | flotilla gateway diff -f -", None), "turns automatic certificates off")
-    check_redirect(f"www.{HOST}", f'certificates: {{directory: "https://{ACME_HOST}/directory"}}\n')
-
-
 def a_dead_machine_is_replaced() -> None:
     dead = destroy_a_machine()
     site.connect_to_internet(site.boot(NUMBERS["d"]))
@@ -350,7 +345,7 @@ STORIES = {
                a_service_publishes_a_port, a_redirect_keeps_the_certificates, a_dead_machine_is_replaced,
                isolation_and_certificates_are_intact, the_cluster_tolerates_another_failure],
     "upgrade": [the_released_command_is_installed, five_commands_serve_a_django_project, a_service_publishes_a_port,
-                the_new_command_is_installed, a_redirect_on_released_nodes_must_repeat_the_certificates, a_dead_machine_is_replaced,
+                the_new_command_is_installed, a_redirect_keeps_the_certificates, a_dead_machine_is_replaced,
                 the_cluster_is_upgraded, isolation_and_certificates_are_intact, the_cluster_tolerates_another_failure],
     "spring": [five_commands_serve_a_spring_project, tokens_backups_and_alerts_are_on],
 }

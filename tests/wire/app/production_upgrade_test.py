@@ -103,7 +103,7 @@ def cluster_up_still_replaces_the_alert_receiver() -> None:
 
 
 if __name__ == "__main__":
-    if (old := released.program(released.LATEST)) is None:
+    if (old := released.program(released.FOURTH)) is None:
         sys.exit(rig.skip_all(released.why_missing()))
     site = Production(program=old)
     sys.exit(run_cases(site, [services_keep_running_and_only_their_shims_stay_old, new_instances_are_isolated_and_have_new_shims,

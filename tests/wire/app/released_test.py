@@ -191,6 +191,10 @@ def nodes_of_level_4_are_replaced_under_load():
     return replace_under_load_and_back_until_the_level_is_raised(released.FOURTH)
 
 
+def nodes_of_level_5_are_replaced_under_load() -> str | None:
+    return replace_under_load_and_back_until_the_level_is_raised(released.FIFTH)
+
+
 def tokens_are_required_when_every_member_supports_them():
     old = released.program()
     if old is None:
@@ -220,7 +224,7 @@ CASES = [the_kept_directory_is_read_whole, the_kept_log_makes_the_same_state, th
          a_backup_is_taken_of_a_node_without_the_data_groups,
          snapshots_are_whole_files_until_the_level_rises,
          nodes_of_level_1_are_replaced_under_load, nodes_of_level_2_are_replaced_under_load, nodes_of_level_3_are_replaced_under_load,
-         nodes_of_level_4_are_replaced_under_load, tokens_are_required_when_every_member_supports_them]
+         nodes_of_level_4_are_replaced_under_load, nodes_of_level_5_are_replaced_under_load, tokens_are_required_when_every_member_supports_them]
 
 if __name__ == "__main__":
     sys.exit(rig.run_cases([case for case in CASES if not sys.argv[2:] or case.__name__ in sys.argv[2:]]))
