@@ -6,8 +6,10 @@ The cases are one story, in this order. The first one deploys the services that 
 service_network_test.py FLOTILLA [CASE...]: prints TAP. Needs root, tcpdump, Redis and grpcio.
 """
 
+import concurrent.futures
 import contextlib
 import functools
+import itertools
 import pathlib
 import signal
 import socket
@@ -76,6 +78,32 @@ while not select.select([0], [], [], 0.01)[0]:
     with contextlib.suppress(grpc.RpcError):
         call(b"", timeout=30)
 """
+# Connects to Redis at the address in the arguments. When its input ends, it writes again, and prints whether the connection is reset.
+WRITE_LATER = """
+import select, socket, sys
+connection = socket.create_connection((sys.argv[1], int(sys.argv[2])), 60)
+connection.sendall(b"PING\\r\\n")
+print(connection.recv(99).decode(), end="", flush=True)
+sys.stdin.read()
+waiting = select.poll()
+waiting.register(connection, 0)
+try:
+    connection.sendall(b"SET key private\\r\\n")
+finally:
+    print("reset" if waiting.poll(20000) else "open")
+"""
+# Sends a datagram to the address in the arguments, and prints whether an ICMP error has responded.
+SEND_DATAGRAM = """
+import socket, sys
+sender = socket.socket(type=socket.SOCK_DGRAM)
+sender.settimeout(1)
+sender.connect((sys.argv[1], int(sys.argv[2])))
+sender.send(b"private")
+try:
+    sender.recv(1)
+except OSError as failure:
+    print(type(failure).__name__)
+"""
 site = Production(3, private_network=False)
 
 
@@ -141,6 +169,29 @@ def capture_visits() -> bytes:
             wait_until("the capture has packets", lambda: pathlib.Path(file.name).stat().st_size > 5000, 30)
             tcpdump.send_signal(signal.SIGINT)
         return pathlib.Path(file.name).read_bytes()
+
+
+@contextlib.contextmanager
+def nothing_leaves_in_clear_text() -> Iterator[None]:
+    """Allows only the visitor's packets, ssh, the API, Raft, and WireGuard's datagrams with the errors that quote them."""
+    first, second, _ = site.machines
+    ports = [machine.run("wg", "show", "flotilla-wg", "listen-port").strip() for machine in site.machines]
+    allowed = [f"host {VISITOR}", f"host {site.operator.public}", "tcp port 8300", "igmp",
+               *(f"udp src port {port} or (icmp and icmp[17] = 17 and icmp[28:2] = {port})" for port in ports)]
+    with subprocess.Popen(["tcpdump", "--immediate-mode", "-lnt", "-i", "public", f"ip and not ({' or '.join(allowed)})"],
+                          stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True) as tcpdump:
+        assert tcpdump.stdout and tcpdump.stderr
+        try:
+            check(any("listening on" in line for line in tcpdump.stderr), "tcpdump has not started")
+            yield
+            # This datagram of another program, and its error, stay outside the tunnel. The next datagram ends the capture.
+            wait_until("an error responds", lambda: "Refused" in first.run("python3", "-c", SEND_DATAGRAM, second.public, 9), 60)
+            first.sh(f"echo >/dev/udp/{second.public}/10")
+            lines = list(itertools.takewhile(lambda line: f"{second.public}.10:" not in line, tcpdump.stdout))
+        finally:
+            tcpdump.kill()
+    equal({line.strip() for line in lines if f"{second.public}.9:" not in line},
+          {f"IP {second.public} > {first.public}: ICMP {second.public} udp port 9 unreachable, length 43"})
 
 
 def names_work_in_processes_jobs_release_commands_and_exec() -> None:
@@ -262,11 +313,83 @@ def containers_form_a_redis_cluster_under_their_own_host_names() -> None:
     has(in_redis("wget -qO- http://api/who"), "api-")
 
 
+def errors_about_the_packets_of_services_stay_in_the_tunnel() -> None:
+    second = site.machines[1]
+    old = next(one for one in instances("redis") if one["address"].startswith(second.public))
+
+    def is_refused(port: int) -> bool:
+        with python_in_web(SEND_DATAGRAM, second.public, port) as sender:
+            return first_line(sender) == "ConnectionRefusedError"
+
+    with nothing_leaves_in_clear_text(), python_in_web(WRITE_LATER, *old["address"].split(":")) as client:
+        equal(first_line(client), "+PONG")
+        link = second.sh(f"ls -d /sys/class/net/flv*{int(old['address'].split(':')[1]):04x}").strip()
+        site.flotilla("restart", "redis")
+        wait_until("the old container's link is gone", lambda: "No such" in second.run("ls", link, expected=None), 60, 0.2)
+        ending = client.communicate(timeout=60)[0]
+        for port in 29999, 7:
+            wait_until(f"the caller learns that port {port} is closed", functools.partial(is_refused, port), 60)
+    equal(ending, "reset\n")
+
+
+def visitor_connects(machine: Machine, port: int) -> bool:
+    with contextlib.suppress(TimeoutError), socket.create_connection((machine.public, port), 0.5):
+        return True
+    return False
+
+
+def private_ports_stay_closed_while_the_firewall_is_flushed_and_nothing_can_restore_it() -> None:
+    first = site.machines[0]
+    ports = int(instances("web")[0]["address"].split(":")[1]), 9099
+    container = first.run("pidof", "-s", "redis-server").strip()
+    server = first.run("cat", "/var/lib/flotilla/flotilla.pid").strip()
+    with nothing_leaves_in_clear_text():
+        first.sh(f"kill -STOP {server}; kill -KILL $(cut -d ' ' -f 1 $(find /var/lib/flotilla -name router.lock) | head -n 1); nft flush ruleset")
+        try:
+            equal([port for port in ports if visitor_connects(first, port)], [])
+            socket.create_connection((first.public, 22), 30).close()
+            first.run("nsenter", "--net", "--target", container, "bash", "-c", "echo private >/dev/udp/248.99.0.1/7")
+        finally:
+            first.run("kill", "-CONT", server)
+        site.wait_healthy()
+        wait_until("calls work again", lambda: one_connection_reaches_every_instance("http://api", None), 60, 0.2)
+
+
+def a_saved_ruleset_loads_and_its_outdated_rules_are_replaced() -> None:
+    first = site.machines[0]
+
+    def has_client() -> bool:
+        return "192.0.2.77" in first.run("nft", "list", "ruleset")
+
+    first.write("/etc/flotilla/service-clients", "192.0.2.77")
+    wait_until("the client is allowed", has_client, 60, 0.2)
+    saved = first.sh("nft list ruleset 2>/dev/null; rm /etc/flotilla/service-clients")
+    for script in "", f"flush ruleset\n{saved}", saved:
+        first.run("nft", "-f", "-", given=script)
+        wait_until("the client is no longer allowed", lambda: not has_client(), 30, 0.2)
+
+
+def rotating_the_cluster_secret_replaces_the_keys_of_the_tunnel() -> None:
+    def keys() -> set[str]:
+        return {key for machine in site.machines for key in machine.sh("wg show flotilla-wg public-key; wg show flotilla-wg peers").split()}
+
+    first, old = site.machines[0], keys()
+    with nothing_leaves_in_clear_text(), no_call_fails():
+        for step in "add", "switch":
+            first.run("flotilla", "secret", "rotate", "/etc/flotilla/secret", step)
+            secret = first.run("cat", "/etc/flotilla/secret")
+            for machine in site.machines:
+                reloads = machine.log().count("secret_reloaded")
+                machine.sh("cat >/etc/flotilla/secret; kill -HUP $(cat /var/lib/flotilla/flotilla.pid)", given=secret)
+                wait_until("the secret is reloaded", lambda: machine.log().count("secret_reloaded") > reloads, 60, 0.2)
+        wait_until("no node uses or accepts an old key", lambda: not keys() & old, 30, 0.2)
+        wait_until("the new keys work", lambda: one_connection_reaches_every_instance("http://api", None), 60, 0.2)
+
+
 def an_undeclared_port_is_closed() -> None:
     first = site.machines[0]
     site.machines[1].sh(f"timeout 20 bash -c ': </dev/tcp/{first.public}/9099'")
-    with contextlib.suppress(TimeoutError), socket.create_connection((first.public, 9099), 0.5):
-        check(False, "the visitor has connected")
+    check(not visitor_connects(first, 9099), "the visitor has connected")
     first.run("flotilla", "cluster", "configure", "firewall", "service-ports")
     wait_until("the port is reported", lambda: "port_exposed" in problems(), 60, 0.5)
     socket.create_connection((first.public, 9099), 30).close()
@@ -340,11 +463,19 @@ def the_tunnel_outlasts_a_reload_while_a_members_name_does_not_resolve() -> None
 
 def calls_continue_with_a_machine_down_and_after_its_return() -> None:
     third = site.machines[2]
-    third.power_off()
-    has(in_web('curl -sS --fail --max-time 60 "http://api/who?[1-9]"'), "api-")
-    third.boot()
-    site.wait_healthy()
-    wait_until("its gateway reaches web", lambda: site.visit(f"https://{DOMAIN}/call/api/who", third).status == 200, 90, 0.5)
+
+    def reaches_web() -> bool:
+        with contextlib.suppress(OSError):
+            return bool(site.visit(f"https://{DOMAIN}/call/api/who", third).status == 200)
+        return False
+
+    with nothing_leaves_in_clear_text(), concurrent.futures.ThreadPoolExecutor() as pool:
+        third.power_off()
+        has(in_web('curl -sS --fail --max-time 60 "http://api/who?[1-9]"'), "api-")
+        visits = pool.submit(wait_until, "its gateway reaches web", reaches_web, 150, 0.02)
+        third.boot()
+        site.wait_healthy()
+        visits.result()
 
 
 if __name__ == "__main__":
@@ -353,7 +484,9 @@ if __name__ == "__main__":
         a_method_that_an_internal_grpc_release_lacks_rolls_it_back, a_registration_is_listed_at_the_address_where_its_process_listens,
         a_reload_loses_no_request_and_a_crash_leaves_tcp, env_refers_to_needs_and_secrets,
         a_tcp_connection_wakes_a_service_and_keeps_it_running, connections_to_a_replaced_instance_are_closed,
-        containers_form_a_redis_cluster_under_their_own_host_names, an_undeclared_port_is_closed, a_long_list_of_clients_passes_the_firewall,
+        containers_form_a_redis_cluster_under_their_own_host_names, errors_about_the_packets_of_services_stay_in_the_tunnel,
+        private_ports_stay_closed_while_the_firewall_is_flushed_and_nothing_can_restore_it, a_saved_ruleset_loads_and_its_outdated_rules_are_replaced,
+        rotating_the_cluster_secret_replaces_the_keys_of_the_tunnel, an_undeclared_port_is_closed, a_long_list_of_clients_passes_the_firewall,
         a_capture_between_the_machines_has_no_clear_text, a_broken_tunnel_is_a_problem_and_nothing_falls_back_to_clear_text,
         an_unencrypted_cluster_switches_without_an_outage, calls_continue_with_a_machine_down_and_after_its_return,
         the_tunnel_outlasts_a_reload_while_a_members_name_does_not_resolve]))

@@ -19,6 +19,7 @@
 #include "journal/journal.h"
 #include "loop/loop.h"
 #include "net/net.h"
+#include "network/router.h"
 #include "process/process.h"
 #include "shim/shim.h"
 #include "shim/spawner.h"
@@ -634,6 +635,7 @@ int server_run(const struct server_plan *plan)
     log_init(STDERR_FILENO, plan->cluster.log_level);
     mem_share_heap();
     orphans_stop(&plan->cluster.node);
+    router_restore_tunnel(plan->cluster.node.data_dir);
     spawner_init(&spawner, plan->fleet.run_as);
     spawner.runtime = plan->fleet.runtime;
     if (spawner_keep_root(&spawner, plan->cluster.node.data_dir, &note) != ERR_OK ||

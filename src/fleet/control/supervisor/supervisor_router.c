@@ -3,6 +3,7 @@
 #include "log/log.h"
 #include "mem/mem.h"
 #include "network/router.h"
+#include "secret_manager/secret_manager.h"
 #include "supervisor/supervisor_network.h"
 #include "text/text.h"
 
@@ -546,6 +547,11 @@ static const char *describe_plan_failure(void *self)
     return supervisor_plan_failure(self);
 }
 
+static uint64_t read_secret_id(void *self)
+{
+    return secret_manager_key_id(((struct supervisor *)self)->deps.secrets);
+}
+
 static void on_perimeter_changed(void *self)
 {
     supervisor_schedule_network_plan(self);
@@ -703,6 +709,7 @@ void supervisor_network_open(struct supervisor *s)
                                       .is_assigned_port = is_assigned_port,
                                       .service_of = find_service_of_socket,
                                       .plan_failure = describe_plan_failure,
+                                      .secret_id = read_secret_id,
                                       .on_change = on_perimeter_changed};
     network->perimeter = perimeter_open(&s->controller, &s->cfg.perimeter, &env);
     network->problem_source = (struct problem_source){.name = "the network of instances",

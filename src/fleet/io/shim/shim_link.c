@@ -168,7 +168,8 @@ int shims_router_connect(struct shim_manager *shims, bool is_needed)
         return fd;
     }
     (void)unlinkat(shims->dir, ROUTER_SOCKET_FILE, 0);
-    return is_needed || faccessat(shims->dir, ROUTER_TABLE_FILE, F_OK, 0) == 0
+    return is_needed || faccessat(shims->dir, ROUTER_TABLE_FILE, F_OK, 0) == 0 ||
+                   faccessat(shims->dir, ROUTER_TUNNEL_FILE, F_OK, 0) == 0
                ? start_router(shims, &addr)
                : -1;
 }

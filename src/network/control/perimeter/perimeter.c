@@ -3,6 +3,7 @@
 
 #include "file/file.h"
 #include "file/file_replace.h"
+#include "level/level.h"
 #include "mem/mem.h"
 #include "member/member.h"
 #include "perimeter/perimeter_priv.h"
@@ -97,11 +98,14 @@ enum err perimeter_write_plan(struct perimeter *perimeter, struct table_txn *txn
                               struct writer *plan)
 {
     uint64_t encryption = 0;
+    uint32_t level = 0;
     char before[PERIMETER_LABELS_MAX];
     char after[PERIMETER_LABELS_MAX];
     perimeter_format_labels(perimeter, before);
     TRY(setting_u64(txn, SETTING_ENCRYPTION, &encryption));
     perimeter->encryption = is_removed ? PERIMETER_CLEAR : (enum perimeter_encryption)encryption;
+    TRY(level_read_active(txn, &level));
+    perimeter->can_have_backstop = level >= LEVEL_SIXTH;
     buf_clear(&perimeter->members);
     buf_clear(&perimeter->addresses);
     TRY(member_each(txn, add_member, perimeter));
@@ -126,6 +130,11 @@ bool perimeter_is_required(const struct perimeter *perimeter)
 static enum err collect_problems(struct problem_source *source, struct problem_list *found)
 {
     struct perimeter *perimeter = CONTAINER_OF(source, struct perimeter, problem_source);
+    const struct perimeter_env *env = &perimeter->env;
+    if (perimeter->has_key && perimeter->has_peers && perimeter->encryption != PERIMETER_CLEAR &&
+        perimeter->secret_id != env->secret_id(env->self)) {
+        env->on_change(env->self); /* the next plan replaces the tunnel's key */
+    }
     perimeter_list_firewall_problems(perimeter, found);
     perimeter_list_tunnel_problems(perimeter, found);
     return ERR_OK;
@@ -168,5 +177,6 @@ void perimeter_close(struct perimeter *perimeter)
     buf_done(&perimeter->firewall_entries);
     buf_done(&perimeter->exposed_ports);
     explicit_bzero(perimeter->private_key, sizeof(perimeter->private_key));
+    explicit_bzero(perimeter->key_in_use, sizeof(perimeter->key_in_use));
     mem_free(perimeter);
 }

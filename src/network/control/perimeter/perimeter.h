@@ -54,6 +54,8 @@ struct perimeter_env {
     struct bytes (*service_of)(void *self, const struct listening_socket *socket);
     /* Returns why the router has not carried out the last plan, or "". */
     const char *(*plan_failure)(void *self);
+    /* Returns a public identifier of the cluster secret that is in use, or 0 if there is none. */
+    uint64_t (*secret_id)(void *self);
     /* The plan or the labels have changed. */
     void (*on_change)(void *self);
 };

@@ -167,6 +167,7 @@ void perimeter_write_firewall(struct perimeter *perimeter, struct writer *plan)
     }
     netplan_write_entry(
         plan, &(struct netplan_entry){.kind = NETPLAN_FIREWALL,
+                                      .port = perimeter->can_have_backstop,
                                       .slot = perimeter->cfg.firewall == PERIMETER_ALL_PORTS});
     PERIMETER_MEMBERS_FOREACH(member, perimeter)
     {

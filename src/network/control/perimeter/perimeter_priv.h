@@ -33,6 +33,8 @@ struct perimeter {
     struct buf addresses;       /* of the members' host names: {name blob | address blob} ... */
     struct buf saved_addresses; /* the same as of the last plan, and as in their file */
 
+    /* False while the node can be rolled back to a version whose table sets no mark for the backstop. */
+    bool can_have_backstop;
     struct buf firewall_entries; /* for the clients' file and the listeners, as of the last scan */
     struct buf exposed_ports;    /* {service blob | port u16 | is_udp u8} ... */
     struct err_note clients_failure;
@@ -41,9 +43,11 @@ struct perimeter {
     enum perimeter_encryption encryption;
     bool has_peers;
     bool has_key;
+    uint64_t secret_id; /* of the cluster secret under which `private_key` was created */
     uint8_t private_key[NETPLAN_KEY_BYTES];
-    struct netplan_tunnel_end announced; /* this node's end, with its public key */
-    struct err_note setup_failure;       /* why the plan has no tunnel */
+    uint8_t key_in_use[NETPLAN_KEY_BYTES]; /* the previous key, until the new key is announced */
+    struct netplan_tunnel_end announced;   /* this node's end, with its public key */
+    struct err_note setup_failure;         /* why the plan has no tunnel */
     struct err_note router_failure;
     uint8_t paths[UINT8_MAX + 1]; /* enum router_path_state, by node ID */
     struct loop_timer switch_timer;

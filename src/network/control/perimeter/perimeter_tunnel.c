@@ -1,10 +1,11 @@
 /* Plans the tunnel to the other machines, and switches the cluster to it when it works everywhere.
  *
- * A node keeps its private key in its data directory. It announces the rest in two labels, which
- * reach the other nodes through Raft:
+ * A node keeps its private key in its data directory, and replaces the key when the cluster secret
+ * changes. It announces the rest in two labels, which reach the other nodes through Raft:
  *
  *   flotilla.tunnel=PORT:PROBE_PORT:PUBLIC_KEY   the key is in base64
  *   flotilla.reaches=+2+3+                       the nodes that respond to its probes */
+#include "bytes/buf_local.h"
 #include "file/file.h"
 #include "file/file_replace.h"
 #include "node/node_ext.h"
@@ -20,6 +21,8 @@
 
 #define TUNNEL_LABEL  PERIMETER_OWN_PREFIX "tunnel"
 #define REACHES_LABEL PERIMETER_OWN_PREFIX "reaches"
+#define KEY_FILE      "tunnel.key"
+#define STAMP_FILE    "tunnel.stamp"
 #define SWITCH_AGAIN  CLK_S(1)
 
 enum {
@@ -29,26 +32,65 @@ enum {
 
 /* ---- this node's end ------------------------------------------------------------------------- */
 
-/* Any 32 bytes are a valid private key (RFC 7748 section 5). A damaged file is replaced. */
-static enum err load_or_create_key(struct perimeter *perimeter, struct err_note *note)
+static void data_file_path(const struct perimeter *perimeter, const char *name, char dest[PATH_MAX])
 {
-    char path[PATH_MAX];
-    uint8_t *key = perimeter->private_key;
-    struct buf file;
-    (void)snprintf(path, sizeof(path), "%.4000s/tunnel.key",
-                   node_config(perimeter->controller->node)->data_dir);
-    buf_init(&file, NETPLAN_KEY_BYTES);
-    const bool is_stored = file_read(path, &file, NULL) == ERR_OK && file.len == NETPLAN_KEY_BYTES;
-    if (is_stored) {
-        memcpy(key, file.data, NETPLAN_KEY_BYTES);
+    (void)snprintf(dest, PATH_MAX, "%.4000s/%s", node_config(perimeter->controller->node)->data_dir,
+                   name);
+}
+
+static enum err read_exactly(const char *path, void *dest, size_t size)
+{
+    BUF_LOCAL(file, size);
+    TRY(file_read(path, &file, NULL));
+    if (file.len != size) {
+        return ERR_CORRUPT;
     }
-    buf_done(&file);
-    if (!is_stored) {
-        process_random(key, NETPLAN_KEY_BYTES);
-        key[0] &= 248; /* the form in which wg reads the key back */
+    memcpy(dest, file.data, size);
+    return ERR_OK;
+}
+
+/* Reads the private key, or creates one if the stored key is corrupt or from the time of another
+ * cluster secret. The stamp depends on both the secret and the key, so a crash between the two
+ * writes only causes another new key. Feature level 5 wrote no stamp, and its key is kept. */
+static void load_or_create_key(struct perimeter *perimeter)
+{
+    const struct file_options options = {.durability = FILE_NOT_SYNCED, .mode = 0600};
+    char key_path[PATH_MAX];
+    char stamp_path[PATH_MAX];
+    uint8_t *key = perimeter->private_key;
+    uint64_t stamp = 0;
+    data_file_path(perimeter, KEY_FILE, key_path);
+    data_file_path(perimeter, STAMP_FILE, stamp_path);
+    const bool is_stored =
+        !perimeter->has_key && read_exactly(key_path, key, NETPLAN_KEY_BYTES) == ERR_OK;
+    const bool has_stamp = read_exactly(stamp_path, &stamp, sizeof(stamp)) != ERR_NOT_FOUND;
+    if (is_stored && stamp == (perimeter->secret_id ^ get_u64(key))) {
+        return;
+    }
+    enum err err = ERR_OK;
+    if (!is_stored || has_stamp) {
+        process_random(key, NETPLAN_KEY_BYTES); /* any 32 bytes are valid (RFC 7748 section 5) */
+        key[0] &= 248;                          /* the form in which wg reads the key back */
         key[NETPLAN_KEY_BYTES - 1] = (uint8_t)((key[NETPLAN_KEY_BYTES - 1] & 127) | 64);
-        TRY(file_replace(path, bytes_of(key, NETPLAN_KEY_BYTES),
-                         (struct file_options){.durability = FILE_NOT_SYNCED, .mode = 0600}, note));
+        err = file_replace(key_path, bytes_of(key, NETPLAN_KEY_BYTES), options, NULL);
+    }
+    stamp = perimeter->secret_id ^ get_u64(key);
+    err = err == ERR_OK ? file_replace(stamp_path, bytes_of(&stamp, sizeof(stamp)), options, NULL)
+                        : err;
+    (void)err; /* a full disk must not stop the tunnel; the next server creates another key */
+}
+
+static enum err update_key(struct perimeter *perimeter, struct err_note *note)
+{
+    const uint64_t secret_id = perimeter->env.secret_id(perimeter->env.self);
+    const uint8_t *key = perimeter->private_key;
+    if (perimeter->has_key && secret_id == perimeter->secret_id) {
+        return ERR_OK;
+    }
+    perimeter->secret_id = secret_id;
+    load_or_create_key(perimeter);
+    if (!perimeter->has_key) {
+        memcpy(perimeter->key_in_use, key, NETPLAN_KEY_BYTES);
     }
     EVP_PKEY *pair = EVP_PKEY_new_raw_private_key(EVP_PKEY_X25519, NULL, key, NETPLAN_KEY_BYTES);
     size_t len = NETPLAN_KEY_BYTES;
@@ -65,7 +107,7 @@ static enum err prepare_own_end(struct perimeter *perimeter, const struct perime
 {
     const struct perimeter_env *env = &perimeter->env;
     struct netplan_tunnel_end *own = &perimeter->announced;
-    TRY(perimeter->has_key ? ERR_OK : load_or_create_key(perimeter, note));
+    TRY(update_key(perimeter, note));
     own->probe_port = env->keep_port(env->self, PERIMETER_OWN_PREFIX "probes");
     own->port = own->probe_port != 0 ? env->keep_port(env->self, TUNNEL_LABEL) : 0;
     if (own->port == 0) {
@@ -77,6 +119,7 @@ static enum err prepare_own_end(struct perimeter *perimeter, const struct perime
     own->node = self->tunnel.node;
     own->peer_port = self->tunnel.peer_port;
     own->is_active = perimeter->encryption == PERIMETER_ENCRYPTED;
+    own->has_backstop = perimeter->can_have_backstop;
     (void)net_ip_format(&self->host, own->address);
     return ERR_OK;
 }
@@ -261,8 +304,14 @@ void perimeter_write_tunnel(struct perimeter *perimeter, struct table_txn *txn, 
         prepare_own_end(perimeter, self, &perimeter->setup_failure) != ERR_OK) {
         return;
     }
+    /* All nodes switch to a new key at the same log entry, so a rotation without a quorum waits. */
     struct netplan_tunnel_end own = perimeter->announced;
-    memcpy(own.key, perimeter->private_key, NETPLAN_KEY_BYTES);
+    struct netplan_tunnel_end committed = {0};
+    read_peer_end(env->labels_of(env->self, txn, own.node), &committed);
+    if (memcmp(committed.key, own.key, NETPLAN_KEY_BYTES) == 0) {
+        memcpy(perimeter->key_in_use, perimeter->private_key, NETPLAN_KEY_BYTES);
+    }
+    memcpy(own.key, perimeter->key_in_use, NETPLAN_KEY_BYTES);
     netplan_write_tunnel_end(plan, NETPLAN_TUNNEL, &own);
     PERIMETER_MEMBERS_FOREACH(member, perimeter)
     {

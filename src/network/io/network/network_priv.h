@@ -5,6 +5,7 @@
  *   overlay.c           the link to the containers of other machines
  *   client_address.c    showing a client's address to a container
  *   forwarding.c        turning IP forwarding on
+ *   backstop.c          closing private ports while the nftables table is missing
  *   host_tool.c         running nft, iptables, ip and wg
  *   host_filter.c       the process that opens the machine's other firewalls
  *   router.c            the router's main loop, and its connection to the server
@@ -62,6 +63,9 @@ bool netlink_set_link_option(const char *name, uint16_t option, uint32_t value);
 
 /* Aborts the TCP connections of all programs to these ports. Requires CAP_NET_ADMIN. */
 void sockets_abort_connections_to(uint32_t address, uint16_t first_port, uint16_t last_port);
+/* True if the kernel may still send data to `host` for a TCP socket that its program has closed.
+ * Connections from or to `except_port` do not count. */
+bool sockets_have_orphan_to(const struct net_addr *host, uint16_t except_port);
 
 /* ---- the machine's firewalls ----------------------------------------------------------------- */
 
@@ -120,7 +124,9 @@ struct router_firewall {
     /* True if the table may stay until `check_at` after its last instance has ended. Otherwise a
      * job of short tasks would load and delete the table for each task. */
     bool may_linger;
+    bool may_have_backstop;
     clk_ns check_at;
+    char checksum[sizeof("plan 0123456789abcdef")]; /* of `loaded`, as the table records it */
     struct buf loaded; /* the last script that was loaded; empty if unknown */
     struct buf errors;
     struct err_note failure; /* why the last script was not loaded; empty if it was */
@@ -256,8 +262,12 @@ void router_firewall_init(struct router *router);
 /* Starts a child that makes the node's table and links match the plan, if that is due and no child
  * is running. */
 void router_firewall_update(struct router *router);
-/* Schedules loading the table again if it is missing, as after `nft flush ruleset`. */
+/* Schedules loading the table again if it is missing, as after `nft flush ruleset`, or if another
+ * program has replaced it with a saved copy. */
 void router_firewall_reload_if_missing(struct router *router);
+/* Deletes the policies that the plan lacks. If the plan's table is loaded, also adds the missing
+ * policies. */
+void backstop_update(struct router *router, bool is_table_current);
 /* Returns whether the table is only kept for the next container. */
 bool router_firewall_has_unneeded_rules(const struct router *router);
 
@@ -317,8 +327,12 @@ void router_processes_tick(struct router *router);
 void router_processes_remove_hosts_files(void);
 
 void router_tunnel_init(struct router *router);
+/* Sets up the tunnel of ROUTER_TUNNEL_FILE. */
+void router_tunnel_apply_saved_plan(struct router *router);
 /* Blocks for some milliseconds if the tunnel's part of the plan has changed. */
 void router_tunnel_apply_plan(struct router *router, struct bytes plan);
+/* True while removing the tunnel would let the kernel send a dead program's data in clear text. */
+bool router_tunnel_has_unsent_data(const struct router *router);
 /* Probes the peers, repairs the tunnel, and reports its state. */
 void router_tunnel_tick(struct router *router);
 

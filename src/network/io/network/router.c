@@ -4,10 +4,12 @@
 #include "loop/loop.h"
 #include "mem/mem.h"
 #include "network/network_priv.h"
+#include "process/owner.h"
 
 #include <errno.h>
 #include <fcntl.h>
 #include <grp.h>
+#include <limits.h>
 #include <linux/capability.h>
 #include <stdio.h>
 #include <sys/epoll.h>
@@ -15,12 +17,14 @@
 #include <sys/prctl.h>
 #include <sys/stat.h>
 #include <sys/syscall.h>
+#include <sys/wait.h>
 #include <unistd.h>
 
 #define WARNING_TIME CLK_S(60)
 
 enum {
-    TICK_MS = 250
+    TICK_MS = 250,
+    RESTORE_LIMIT_S = 5 /* wg waits forever for a wireguard-go that hangs */
 };
 
 bool router_watch_start(struct router *router, struct router_fd_watch *watch, uint32_t events)
@@ -221,7 +225,8 @@ static bool is_router_needed(const struct router *router)
 {
     return router->server.fd >= 0 || router_firewall_has_unneeded_rules(router) ||
            (router->tunnel.plan.len > 0 && router_calls_has_proxy(router)) ||
-           (router->plan.len > 0 && (router->connection_count > 0 || has_shims()));
+           (router->plan.len > 0 && (router->connection_count > 0 || has_shims())) ||
+           router_tunnel_has_unsent_data(router);
 }
 
 /* Switches from root to the server's user, and keeps the two network capabilities if the process
@@ -260,6 +265,33 @@ static bool enter_and_lock_shims_dir(int home, uid_t owner)
     }
     router_record_binary(lock);
     return true;
+}
+
+/* A child does the work with the router's privileges, because the server's user wrote the file. */
+void router_restore_tunnel(const char *data_dir)
+{
+    char path[PATH_MAX];
+    struct stat data;
+    (void)snprintf(path, sizeof(path), "%.4000s/shims/" ROUTER_TUNNEL_FILE, data_dir);
+    if (geteuid() != 0 || stat(data_dir, &data) != 0 || access(path, F_OK) != 0) {
+        return;
+    }
+    const pid_t child = fork();
+    if (child > 0) {
+        (void)waitpid(child, NULL, 0);
+    } else if (child == 0) {
+        (void)alarm(RESTORE_LIMIT_S);
+        if (drop_root_privileges(data.st_uid, process_owner_group(&data)) && chdir(data_dir) == 0 &&
+            chdir("shims") == 0 &&
+            flock(open(ROUTER_LOCK_FILE, O_RDONLY | O_CLOEXEC), LOCK_EX | LOCK_NB) == 0) {
+            struct router *router = mem_alloc(sizeof(*router));
+            router->epoll = epoll_create1(EPOLL_CLOEXEC);
+            router->node.owner = data.st_uid;
+            router_tunnel_init(router);
+            router_tunnel_apply_saved_plan(router);
+        }
+        _exit(0);
+    }
 }
 
 /* Handles at most one event, so that a handler may free any watch. */

@@ -43,11 +43,12 @@
 #define ROUTER_PORTS_LABEL "flotilla.published="
 
 /* Files in the shims' directory. ROUTER_TABLE_FILE exists while the node may have a table.
- * ROUTER_LOCK_FILE names the router and its binary, except under versions before 0.5.0. */
+ * ROUTER_LOCK_FILE names the router and its binary, except under versions before 0.5.0.
+ * ROUTER_TUNNEL_FILE has the plan's entries for the tunnel, until a server plans no tunnel. */
 #define ROUTER_SOCKET_FILE "router.socket"
 #define ROUTER_LOCK_FILE   "router.lock"
 #define ROUTER_TABLE_FILE  "router.table"
-#define ROUTER_TUNNEL_FILE "router.tunnel" /* exists while the node may have a tunnel */
+#define ROUTER_TUNNEL_FILE "router.tunnel"
 
 enum {
     ROUTER_PART_MAX = 32 * 1024,
@@ -72,6 +73,10 @@ enum router_path_state {
 /* Runs the router in a child of the spawner. `listener` is a listening SOCK_SEQPACKET socket, and
  * `home` is the shims' directory. */
 _Noreturn void router_main(int listener, int home, uid_t owner, gid_t group);
+/* Sets up the tunnel of the node's last plan, unless a router is running, and waits for that. After
+ * a boot, the gateway would otherwise connect to other machines in clear text until the first plan.
+ * Call this while the server is root and has one thread. The first plan reports any failure. */
+void router_restore_tunnel(const char *data_dir);
 /* Keeps the router running for as long as the calling shim lives. The working directory must be the
  * shims' directory. */
 void router_hold_keepalive_lock(void);

@@ -1,19 +1,26 @@
 /* Loads the node's nftables table with nft(8), in a child so that relaying continues meanwhile. A
  * node that has never needed the table does not run nft. */
 #include "file/file.h"
+#include "map/map.h"
 #include "network/network_priv.h"
 #include "network/router.h"
 #include "text/text.h"
 
 #include <errno.h>
 #include <fcntl.h>
+#include <inttypes.h>
+#include <linux/netfilter.h>
+#include <linux/netfilter/nf_tables.h>
+#include <linux/netfilter/nfnetlink.h>
+#include <linux/netlink.h>
 #include <stdio.h>
 #include <sys/epoll.h>
 #include <sys/mman.h>
 #include <sys/wait.h>
 #include <unistd.h>
 
-#define CHECK_EVERY CLK_S(2)
+#define CHECK_EVERY    CLK_S(2)
+#define CHECKSUM_CHAIN "plan_checksum"
 
 enum {
     SCRIPT_BYTES_MAX = 8 * NETPLAN_BYTES_MAX,
@@ -27,6 +34,54 @@ void router_firewall_init(struct router *router)
     buf_init(&firewall->errors, ERROR_BYTES_MAX);
     firewall->may_have_table = access(ROUTER_TABLE_FILE, F_OK) == 0;
     firewall->may_have_links = firewall->may_have_table;
+    firewall->may_have_backstop = firewall->may_have_table;
+}
+
+/* Writes the plan's table, with an unused chain whose only rule has a checksum of the rest. */
+static enum err write_script(struct router *router, struct buf *script)
+{
+    struct router_firewall *firewall = &router->firewall;
+    TRY(netplan_write_nft_rules(buf_bytes(&router->plan), &router->node, script));
+    (void)snprintf(firewall->checksum, sizeof(firewall->checksum), "plan %016" PRIx64,
+                   hash_bytes((struct hash_seed){0}, buf_bytes(script)));
+    return netplan_needs_table(buf_bytes(&router->plan))
+               ? buf_printf(script,
+                            "table inet " NETPLAN_TABLE_FORMAT " {\nchain " CHECKSUM_CHAIN
+                            " {\nreturn comment \"%s\"\n}\n}\n",
+                            router->node.tag, firewall->checksum)
+               : ERR_OK;
+}
+
+struct checksum_search {
+    const char *checksum;
+    uint32_t rules;
+    bool is_found;
+};
+
+static void note_checksum_rule(void *context, struct bytes rule)
+{
+    struct checksum_search *search = context;
+    search->rules++;
+    search->is_found =
+        memmem(rule.data, rule.len, search->checksum, strlen(search->checksum)) != NULL;
+}
+
+/* A saved ruleset that is loaded without a flush adds a second rule to the chain. */
+static bool is_table_as_loaded(struct router *router)
+{
+    const struct nfgenmsg head = {.nfgen_family = NFPROTO_INET};
+    struct checksum_search search = {.checksum = router->firewall.checksum};
+    struct netlink_request request;
+    char table[sizeof(NETPLAN_TABLE_FORMAT) + 8];
+    (void)snprintf(table, sizeof(table), NETPLAN_TABLE_FORMAT, router->node.tag);
+    netlink_begin(&request, NFNL_SUBSYS_NFTABLES << 8 | NFT_MSG_GETRULE, NLM_F_DUMP,
+                  bytes_of(&head, sizeof(head)));
+    (void)netlink_put_attribute(&request, NFTA_RULE_TABLE, bytes_of(table, strlen(table) + 1));
+    (void)netlink_put_attribute(&request, NFTA_RULE_CHAIN,
+                                bytes_of(CHECKSUM_CHAIN, sizeof(CHECKSUM_CHAIN)));
+    netlink_dump(NETLINK_NETFILTER, &request, router->buffer, sizeof(router->buffer),
+                 note_checksum_rule, &search);
+    return search.rules == 1 && search.is_found;
 }
 
 /* Runs in the child. Links go first, because a link must not exist without the table. */
@@ -76,6 +131,7 @@ static void on_nft_output(struct router *router, struct router_fd_watch *watch)
         record_load_failure(firewall, firewall->errors.len > 0 ? buf_bytes(&firewall->errors)
                                                                : BYTES_LITERAL("nft failed"));
     } else if (!firewall->is_due) {
+        backstop_update(router, true);
         overlay_apply_plan(router->node.tag, buf_bytes(&router->plan), &router->failure);
     }
     if (!firewall->is_due && !netplan_needs_table(buf_bytes(&router->plan)) &&
@@ -122,6 +178,7 @@ void router_firewall_update(struct router *router)
         return;
     }
     firewall->is_due = false;
+    backstop_update(router, false);
     if (!firewall->may_have_table && !netplan_needs_table(plan)) {
         return;
     }
@@ -140,7 +197,7 @@ void router_firewall_update(struct router *router)
     }
     struct buf script;
     buf_init(&script, SCRIPT_BYTES_MAX);
-    const enum err err = netplan_write_nft_rules(plan, &router->node, &script);
+    const enum err err = write_script(router, &script);
     const bool is_new = !bytes_eq(buf_bytes(&script), buf_bytes(&firewall->loaded));
     buf_done(&firewall->loaded);
     buf_clear(&firewall->errors);
@@ -152,19 +209,24 @@ void router_firewall_update(struct router *router)
     }
 }
 
+/* The backstop drops service traffic until the table is back, so each tick then checks the table. */
 void router_firewall_reload_if_missing(struct router *router)
 {
     struct router_firewall *firewall = &router->firewall;
+    const bool is_check_due = router->now >= firewall->check_at;
     if (firewall->loaded.len == 0 || !firewall->may_have_table || firewall->child != 0 ||
-        router->now < firewall->check_at) {
+        !(is_check_due || firewall->may_have_backstop)) {
         return;
     }
-    firewall->check_at = router->now + CHECK_EVERY;
-    if (!veth_has_nft_table(router->node.tag)) {
+    firewall->check_at = is_check_due ? router->now + CHECK_EVERY : firewall->check_at;
+    if (!is_table_as_loaded(router)) {
         buf_done(&firewall->loaded);
         firewall->is_due = true;
     } else if (router_firewall_has_unneeded_rules(router)) {
         firewall->may_linger = false;
         firewall->is_due = true;
+    } else if (is_check_due) {
+        backstop_update(router, !firewall->is_due); /* a VPN may have flushed all policies */
     }
+    router_firewall_update(router);
 }

@@ -3,6 +3,8 @@
  * If the kernel has no WireGuard, flotilla-wireguard.service provides the link. The routers probe
  * each other with small datagrams and with those of the link's full size. Only the tunnel can carry
  * these probes, so a response proves the key, the UDP port and the MTU. */
+#include "bytes/buf_local.h"
+#include "file/file.h"
 #include "network/network_priv.h"
 
 #include <errno.h>
@@ -141,7 +143,9 @@ static void remove_tunnel(struct router *router)
     router_watch_close(router, &router->tunnel.probes);
     buf_clear(&router->tunnel.rules);
     router->tunnel.failure.text[0] = '\0';
-    (void)unlink(ROUTER_TUNNEL_FILE);
+    if (router->server.fd >= 0) {
+        (void)unlink(ROUTER_TUNNEL_FILE);
+    }
 }
 
 /* Returns why the link cannot be used, or NULL. */
@@ -195,26 +199,26 @@ static void update_routing_rules(struct router *router, const struct netplan_tun
     tunnel->rules = rules;
 }
 
-/* Without the link, the routes and the rules are still added, so that nothing leaves in clear. */
+/* The rules and the "unreachable" routes come before the link, and also without it, so that no
+ * response to a decrypted packet leaves in clear. The routes through the link need a second run. */
 static void set_up_tunnel(struct router *router, struct bytes previous)
 {
     struct router_tunnel *tunnel = &router->tunnel;
     struct netplan_entry entry;
-    struct buf scratch;
+    BUF_LOCAL(scratch, SIZE_MAX);
+    BUF_LOCAL(routes, SIZE_MAX);
     CHECK(netplan_find_entry(buf_bytes(&tunnel->plan), NETPLAN_TUNNEL, &entry));
     const struct netplan_tunnel_end own = netplan_tunnel_end_of(&entry);
-    (void)close(open(ROUTER_TUNNEL_FILE, O_RDONLY | O_CREAT | O_NOFOLLOW | O_CLOEXEC, 0600));
-    buf_init(&scratch, SIZE_MAX);
+    const bool is_v6 = strchr(own.address, ':') != NULL;
+    CHECK_OK(netplan_write_tunnel_routes(buf_bytes(&tunnel->plan), previous, &routes));
+    (void)run_ip_commands(is_v6, buf_bytes(&routes));
+    update_routing_rules(router, &own);
     tunnel->mtu = measure_mtu(tunnel);
     const char *failure = set_up_link(tunnel, &scratch);
-    buf_clear(&scratch);
-    CHECK_OK(netplan_write_tunnel_routes(buf_bytes(&tunnel->plan), previous, &scratch));
-    if (!run_ip_commands(strchr(own.address, ':') != NULL, buf_bytes(&scratch)) &&
-        failure == NULL) {
+    if (!run_ip_commands(is_v6, buf_bytes(&routes)) && failure == NULL) {
         failure = "ip cannot add the routes. The node's address must belong to an interface of its "
                   "machine, and all nodes need the same IP version";
     }
-    update_routing_rules(router, &own);
     if (!open_probe_socket(router, &own) && failure == NULL) {
         failure = "another program uses the UDP port of the tunnel's probes";
     }
@@ -223,7 +227,6 @@ static void set_up_tunnel(struct router *router, struct bytes previous)
     tunnel->repair_at = router->now + REPAIR_EVERY;
     tunnel->probe_at = 0;
     tunnel->is_report_due = true;
-    buf_done(&scratch);
 }
 
 /* A peer's results count for as long as its address and ports stay the same. */
@@ -248,24 +251,49 @@ static void list_peers(struct router_tunnel *tunnel)
     }
 }
 
+/* Leaves `plan` empty if the file is missing or corrupt. */
+static void read_saved_plan(struct buf *plan)
+{
+    if (file_read(ROUTER_TUNNEL_FILE, plan, NULL) != ERR_OK || !netplan_is_valid(buf_bytes(plan))) {
+        buf_clear(plan);
+    }
+}
+
+/* Overwrites the file in place, which also works on a full disk. */
+static void save_plan(struct bytes plan)
+{
+    const int fd = open(ROUTER_TUNNEL_FILE, O_WRONLY | O_CREAT | O_NOFOLLOW | O_CLOEXEC, 0600);
+    if (fd >= 0) {
+        const int result = ftruncate(fd, file_write_fd(fd, plan) == ERR_OK ? (off_t)plan.len : 0);
+        (void)result; /* the tunnel then waits for the first plan after a boot */
+        (void)close(fd);
+    }
+}
+
+void router_tunnel_apply_saved_plan(struct router *router)
+{
+    read_saved_plan(&router->tunnel.plan);
+    if (netplan_has_kind(buf_bytes(&router->tunnel.plan), NETPLAN_TUNNEL)) {
+        list_peers(&router->tunnel);
+        set_up_tunnel(router, bytes_of(NULL, 0));
+    }
+}
+
 void router_tunnel_apply_plan(struct router *router, struct bytes plan)
 {
     struct router_tunnel *tunnel = &router->tunnel;
     struct buf previous = tunnel->plan;
     const bool is_wanted = netplan_has_kind(plan, NETPLAN_TUNNEL);
-    struct reader r = reader_of(plan);
     buf_init(&tunnel->plan, NETPLAN_BYTES_MAX);
-    struct writer w = writer_of(&tunnel->plan);
-    for (struct netplan_entry entry; is_wanted && netplan_read_entry(&r, &entry);) {
-        if ((entry.kind == NETPLAN_PORT_RANGE && entry.address == 0) ||
-            entry.kind >= NETPLAN_TUNNEL) {
-            netplan_write_entry(&w, &entry);
-        }
+    CHECK_OK(netplan_copy_tunnel_entries(plan, &tunnel->plan));
+    if (!tunnel->has_plan) {
+        read_saved_plan(&previous); /* the routes to its peers may still exist */
     }
     if (!tunnel->has_plan || !bytes_eq(buf_bytes(&previous), buf_bytes(&tunnel->plan))) {
         list_peers(tunnel);
         tunnel->has_plan = tunnel->is_report_due = true;
         if (is_wanted) {
+            save_plan(buf_bytes(&tunnel->plan));
             set_up_tunnel(router, buf_bytes(&previous));
         } else if (previous.len > 0 || access(ROUTER_TUNNEL_FILE, F_OK) == 0) {
             remove_tunnel(router);
@@ -275,6 +303,19 @@ void router_tunnel_apply_plan(struct router *router, struct bytes plan)
 }
 
 /* ---- the state ------------------------------------------------------------------------------- */
+
+bool router_tunnel_has_unsent_data(const struct router *router)
+{
+    struct reader r = reader_of(buf_bytes(&router->tunnel.plan));
+    for (struct netplan_entry entry; netplan_read_entry(&r, &entry);) {
+        struct net_addr host;
+        if (entry.kind == NETPLAN_TUNNEL_PEER && net_addr_make(entry.name, 0, &host) == ERR_OK &&
+            sockets_have_orphan_to(&host, netplan_tunnel_end_of(&entry).peer_port)) {
+            return true;
+        }
+    }
+    return false;
+}
 
 static void report_state(struct router *router)
 {

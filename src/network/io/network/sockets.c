@@ -30,6 +30,20 @@ static struct inet_diag_msg parse_socket(struct bytes payload)
     return found;
 }
 
+/* The arguments are in network byte order. */
+static struct net_addr address_of(uint8_t family, const uint32_t address[4], uint16_t port)
+{
+    if (family == AF_INET) {
+        return router_address_of_endpoint(
+            (struct netplan_endpoint){ntohl(address[0]), ntohs(port)});
+    }
+    struct net_addr addr = {.sa.v6 = {.sin6_family = AF_INET6, .sin6_port = port},
+                            .len = sizeof(struct sockaddr_in6)};
+    memcpy(&addr.sa.v6.sin6_addr, address, sizeof(addr.sa.v6.sin6_addr));
+    net_addr_unmap(&addr);
+    return addr;
+}
+
 struct listener_search {
     void (*visit)(void *context, const struct listening_socket *socket);
     void *context;
@@ -44,16 +58,7 @@ static void visit_listener(void *context, struct bytes payload)
     if (found.idiag_inode == 0) {
         return; /* the kernel's own, such as that of a VXLAN link */
     }
-    if (found.idiag_family == AF_INET) {
-        socket.addr = router_address_of_endpoint(
-            (struct netplan_endpoint){ntohl(found.id.idiag_src[0]), ntohs(found.id.idiag_sport)});
-    } else {
-        socket.addr =
-            (struct net_addr){.sa.v6 = {.sin6_family = AF_INET6, .sin6_port = found.id.idiag_sport},
-                              .len = sizeof(struct sockaddr_in6)};
-        memcpy(&socket.addr.sa.v6.sin6_addr, found.id.idiag_src, sizeof(found.id.idiag_src));
-        net_addr_unmap(&socket.addr);
-    }
+    socket.addr = address_of(found.idiag_family, found.id.idiag_src, found.id.idiag_sport);
     const struct bytes cgroup = netlink_find_attribute(
         bytes_from(payload, min_u64(payload.len, sizeof(found))), INET_DIAG_CGROUP_ID);
     socket.cgroup = cgroup.len == sizeof(uint64_t) ? get_u64(cgroup.data) : 0;
@@ -71,6 +76,35 @@ void sockets_each_listener(void (*visit)(void *context, const struct listening_s
             .idiag_states = 1U << (search.is_udp ? TCP_CLOSE : TCP_LISTEN)};
         dump_sockets(&query, visit_listener, &search);
     }
+}
+
+struct orphan_search {
+    struct net_addr host; /* with the port 0 */
+    uint16_t except_port;
+    bool is_found;
+};
+
+static void note_orphan(void *context, struct bytes payload)
+{
+    struct orphan_search *search = context;
+    const struct inet_diag_msg found = parse_socket(payload);
+    const struct net_addr remote = address_of(found.idiag_family, found.id.idiag_dst, 0);
+    search->is_found |= found.idiag_inode == 0 && net_addr_eq(&remote, &search->host) &&
+                        ntohs(found.id.idiag_sport) != search->except_port &&
+                        ntohs(found.id.idiag_dport) != search->except_port;
+}
+
+bool sockets_have_orphan_to(const struct net_addr *host, uint16_t except_port)
+{
+    struct orphan_search search = {net_addr_with_port(host, 0), except_port, false};
+    for (int is_v6 = 0; is_v6 <= 1; is_v6++) {
+        const struct inet_diag_req_v2 query = {
+            .sdiag_family = is_v6 ? AF_INET6 : AF_INET,
+            .sdiag_protocol = IPPROTO_TCP,
+            .idiag_states = 1U << TCP_FIN_WAIT1 | 1U << TCP_CLOSING | 1U << TCP_LAST_ACK};
+        dump_sockets(&query, note_orphan, &search);
+    }
+    return search.is_found;
 }
 
 struct connection_search {

@@ -193,6 +193,14 @@ bool netplan_has_links(struct bytes plan)
            netplan_has_kind(plan, NETPLAN_TUNNEL);
 }
 
+bool netplan_has_backstop(struct bytes plan)
+{
+    struct netplan_entry entry;
+    return (netplan_find_entry(plan, NETPLAN_FIREWALL, &entry) && entry.port == 1) ||
+           (netplan_find_entry(plan, NETPLAN_TUNNEL, &entry) &&
+            netplan_tunnel_end_of(&entry).has_backstop);
+}
+
 bool netplan_needs_table(struct bytes plan)
 {
     return netplan_has_links(plan) || netplan_has_kind(plan, NETPLAN_HOSTS_FILE) ||
@@ -206,7 +214,8 @@ void netplan_write_tunnel_end(struct writer *w, enum netplan_entry_kind kind,
     uint8_t rest[NETPLAN_TUNNEL_END_BYTES];
     memcpy(rest, end->key, NETPLAN_KEY_BYTES);
     put_u16(rest + NETPLAN_KEY_BYTES, end->peer_port);
-    put_u16(rest + NETPLAN_KEY_BYTES + sizeof(uint16_t), end->is_active);
+    put_u16(rest + NETPLAN_KEY_BYTES + sizeof(uint16_t),
+            end->is_active ? 1 + end->has_backstop : 0);
     netplan_write_entry(w, &(struct netplan_entry){.kind = kind,
                                                    .address = end->node,
                                                    .port = end->port,
@@ -220,6 +229,7 @@ struct netplan_tunnel_end netplan_tunnel_end_of(const struct netplan_entry *entr
     const uint8_t *after_key = entry->targets.data + NETPLAN_KEY_BYTES;
     struct netplan_tunnel_end end = {.node = (uint8_t)entry->address,
                                      .is_active = get_u16(after_key + sizeof(uint16_t)) != 0,
+                                     .has_backstop = get_u16(after_key + sizeof(uint16_t)) > 1,
                                      .port = entry->port,
                                      .probe_port = entry->slot,
                                      .peer_port = get_u16(after_key)};

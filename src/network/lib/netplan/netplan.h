@@ -47,6 +47,8 @@
 /* The bit of a packet's mark with which the node's table asks other firewalls to accept it.
  * Podman and Kubernetes masquerade the packets with bit 0x2000 or 0x4000. */
 #define NETPLAN_MARK "0x1000"
+/* The bit with which the node's table lets a packet pass the backstop (ADR 0194). */
+#define NETPLAN_CHECKED_MARK UINT32_C(0x20)
 
 /* printf helper: printf(NETPLAN_IP, NETPLAN_IP_PRINT(address)). */
 #define NETPLAN_IP           "%u.%u.%u.%u"
@@ -116,7 +118,8 @@ enum netplan_entry_kind {
     /* The targets, whose port may be 0 for all ports, belong to a replaced instance. Connections to
      * them are reset `port` seconds after this entry has appeared. */
     NETPLAN_REPLACED,
-    /* The port range is closed. If `slot` is 1, so are all other ports of isolated services. */
+    /* The port range is closed. If `slot` is 1, so are all other ports of isolated services.
+     * `port` is 1 if the firewall has a backstop. */
     NETPLAN_FIREWALL,
     NETPLAN_ALLOWED,     /* the address, network or range `name` passes the firewall */
     NETPLAN_OPEN_PORT,   /* the firewall leaves `port` open, although it is in the range */
@@ -197,6 +200,7 @@ struct netplan_entry {
 struct netplan_tunnel_end {
     uint8_t node;
     bool is_active;                         /* false while only the probes use the tunnel */
+    bool has_backstop;                      /* only if the tunnel is active */
     char address[NETPLAN_ADDRESS_TEXT_MAX]; /* IPv4 or IPv6 */
     uint8_t key[NETPLAN_KEY_BYTES];         /* all zeros if the peer has not announced one */
     uint16_t port;                          /* of WireGuard */
@@ -309,12 +313,16 @@ bool netplan_has_containers(struct bytes plan);
 /* True if the plan has containers, the overlay or the tunnel, whose packets must pass the machine's
  * other firewalls. */
 bool netplan_has_links(struct bytes plan);
+/* True if private ports must stay closed without the table. Older routers ignore this request. */
+bool netplan_has_backstop(struct bytes plan);
 bool netplan_needs_table(struct bytes plan);
 /* Returns whether the plan's table translates a port of the node. */
 bool netplan_has_host_ports(struct bytes plan);
 
 /* The following functions append the configuration of the plan's tunnel. Errors: ERR_FULL. */
 
+/* Copies the entries on which the tunnel depends; none if the plan has no tunnel. */
+ERR_CHECKED enum err netplan_copy_tunnel_entries(struct bytes plan, struct buf *to);
 /* Writes the input of `wg syncconf`, which contains the private key. */
 ERR_CHECKED enum err netplan_write_wireguard_conf(struct bytes plan, struct buf *to);
 /* Writes the commands for `ip -batch` that add the routing rules, which choose the traffic. */

@@ -4,6 +4,9 @@
  * port, its sender or its connection. Two further measures keep it from leaving in clear text: an
  * "unreachable" route that outlasts the link, and a filter that outlasts the routing rules.
  *
+ * An ICMP error quotes a packet, so the routing rules send all errors into the tunnel, and the table
+ * exempts those about the machine's other traffic (ADR 0194).
+ *
  * Sources: nft(8), ip-rule(8), wg(8). */
 #include "netplan/netplan_priv.h"
 #include "text/text.h"
@@ -11,6 +14,10 @@
 #define LINK "\"" NETPLAN_TUNNEL_LINK_NAME "\""
 /* The bit of the connection's and the packet's mark that leads replies back into the tunnel. */
 #define REPLY_MARK "0x40"
+/* The bit of a packet's mark that keeps an ICMP error out of the tunnel. */
+#define OUTSIDE_MARK "0x10"
+#define IS_TUNNELED  "ct mark & " REPLY_MARK " != 0 "
+#define INTO_TUNNEL  "meta mark set meta mark | " REPLY_MARK "\n"
 
 /* systemd-networkd deletes the rules and routes that it does not know, except those of the
  * kernel. */
@@ -82,6 +89,30 @@ static enum err write_firewall(struct bytes plan, const struct netplan_entry *fi
     return ERR_OK;
 }
 
+/* Marks at least the packets that the policies of network/backstop.c select. A policy sees the port
+ * that a packet had before its translation. The chains run last, because other firewalls may
+ * overwrite a mark. */
+static enum err write_backstop_marks(struct bytes plan, const struct netplan_entry *range,
+                                     struct buf *to)
+{
+    struct reader r = reader_of(plan);
+    TRY(buf_printf(to,
+                   "chain checked {\nmeta mark set meta mark | %u\n}\n"
+                   "chain backstop_prerouting { type filter hook prerouting priority 1000000;\n"
+                   "ip saddr 10.213.0.0/16 goto checked\nip daddr 10.213.0.0/16 goto checked\n}\n"
+                   "chain backstop_input { type filter hook input priority 1000000;\n"
+                   "meta l4proto { tcp, udp } th dport %u-%u goto checked\n"
+                   "ip saddr 10.213.0.0/16 goto checked\nct status snat,dnat goto checked\n",
+                   NETPLAN_CHECKED_MARK, range->port, range->slot));
+    for (struct netplan_entry entry; netplan_read_entry(&r, &entry);) {
+        if (entry.kind == NETPLAN_CLOSED_PORT) {
+            TRY(buf_printf(to, "%s dport %u goto checked\n", entry.is_udp ? "udp" : "tcp",
+                           entry.port));
+        }
+    }
+    return buf_printf(to, "}\n");
+}
+
 /* ---- the tunnel ------------------------------------------------------------------------------ */
 
 struct tunnel {
@@ -113,6 +144,39 @@ static bool next_peer(struct reader *r, struct netplan_tunnel_end *ret_peer)
     return false;
 }
 
+/* Whatever responds to a packet from the tunnel goes back into the tunnel: a reply, a reset or an
+ * ICMP error, from this machine or forwarded by it.
+ *
+ * A connection outlives the route to its container, and its packets would then take the default
+ * route. `tunnel_forward` ends such a connection. */
+/* clang-format off */
+static const char REPLY_RULES[] =
+    "chain tunnel_input {\n"
+    "  iifname " LINK " ct state != related ct mark set ct mark | " REPLY_MARK "\n"
+    "  iifname != " LINK " ct direction reply " IS_TUNNELED INTO_TUNNEL
+    "}\n"
+    "chain tunnel_replies { type route hook output priority -150;\n"
+    "  oifname != " LINK " " IS_TUNNELED INTO_TUNNEL
+    "  ct state != related accept\n"
+    "  " IS_TUNNELED INTO_TUNNEL
+    "  oifname " LINK " ct mark & " REPLY_MARK " == 0 meta mark set meta mark | " OUTSIDE_MARK "\n"
+    "}\n"
+    "chain to_peer {\n"
+    "  " IS_TUNNELED "drop\n"
+    "  ct state related accept\n"
+    "  icmp type { 3, 4, 5, 11, 12 } drop\n"
+    "  icmpv6 type { 1, 2, 3, 4 } drop\n"
+    "}\n"
+    "chain tunnel_forward { type filter hook forward priority -1;\n"
+    "  meta nfproto != ipv4 accept\n"
+    "  oifname \"flv*\" accept\n"
+    "  ip daddr != { 10.213.0.0/16, 240.0.0.0/5, 248.0.0.0/8 } accept\n"
+    "  meta l4proto tcp reject with tcp reset\n"
+    "  reject\n"
+    "}\n";
+
+/* clang-format on */
+
 /* `from_peer` and `to_peer` get the packets of members that are outside the tunnel. */
 static enum err write_active_tunnel_chains(const struct tunnel *t, struct buf *to)
 {
@@ -134,12 +198,7 @@ static enum err write_active_tunnel_chains(const struct tunnel *t, struct buf *t
                    "chain tunnel_marks {\niifname " LINK " ct state established,related " SET_MARK
                    "iifname " LINK " meta l4proto { tcp, udp } th dport %u-%u " SET_MARK "}\n",
                    range->port, range->slot));
-    return buf_printf(to,
-                      "chain tunnel_input {\niifname " LINK " meta l4proto { tcp, udp } "
-                      "th dport != %u-%u ct mark set ct mark | " REPLY_MARK "\n}\n"
-                      "chain tunnel_replies { type route hook output priority -150;\n"
-                      "ct mark & " REPLY_MARK " != 0 meta mark set meta mark | " REPLY_MARK "\n}\n",
-                      range->port, range->slot);
+    return buf_printf(to, "%s", REPLY_RULES);
 }
 
 static enum err write_tunnel_chains(struct bytes plan, const struct tunnel *t, struct buf *to)
@@ -174,11 +233,28 @@ enum err netplan_write_perimeter_chains(struct bytes plan, struct buf *to)
     struct netplan_entry firewall;
     struct netplan_entry range;
     struct tunnel tunnel;
-    if (netplan_find_entry(plan, NETPLAN_FIREWALL, &firewall) &&
-        netplan_find_entry(plan, NETPLAN_PORT_RANGE, &range)) {
+    if (!netplan_find_entry(plan, NETPLAN_PORT_RANGE, &range)) {
+        return ERR_OK;
+    }
+    if (netplan_find_entry(plan, NETPLAN_FIREWALL, &firewall)) {
         TRY(write_firewall(plan, &firewall, &range, to));
     }
+    TRY(netplan_has_backstop(plan) ? write_backstop_marks(plan, &range, to) : ERR_OK);
     return find_tunnel(plan, &tunnel) ? write_tunnel_chains(plan, &tunnel, to) : ERR_OK;
+}
+
+enum err netplan_copy_tunnel_entries(struct bytes plan, struct buf *to)
+{
+    const bool has_tunnel = netplan_has_kind(plan, NETPLAN_TUNNEL);
+    struct reader r = reader_of(plan);
+    struct writer w = writer_of(to);
+    for (struct netplan_entry entry; has_tunnel && netplan_read_entry(&r, &entry);) {
+        if ((entry.kind == NETPLAN_PORT_RANGE && entry.address == 0) ||
+            entry.kind == NETPLAN_TUNNEL || entry.kind == NETPLAN_TUNNEL_PEER) {
+            netplan_write_entry(&w, &entry);
+        }
+    }
+    return w.err;
 }
 
 enum err netplan_write_wireguard_conf(struct bytes plan, struct buf *to)
@@ -202,6 +278,27 @@ enum err netplan_write_wireguard_conf(struct bytes plan, struct buf *to)
     return buf_printf(to, "\n");
 }
 
+/* When the kernel routes its own ICMP message, the type and the code take the place of the
+ * destination port (union flowi_uli). The ranges are the errors: types 3 to 5, 11 and 12, and in
+ * IPv6 1 to 4. */
+/* clang-format off */
+#define NO_DEFAULT_ROUTE(range) \
+    "rule add pref 2131 protocol kernel iif lo to " range " lookup main suppress_prefixlength 0\n" \
+    "rule add pref 2131 protocol kernel iif lo to " range " unreachable\n"
+static const char IPV4_RULES[] =
+    EXEMPT_RULE "ipproto 1 fwmark " OUTSIDE_MARK "/" OUTSIDE_MARK "\n"
+    TUNNEL_RULE "ipproto 1 dport 768-1535\n"
+    TUNNEL_RULE "ipproto 1 dport 2816-3327\n"
+    TUNNEL_RULE "from 10.213.0.0/16\n"
+    NO_DEFAULT_ROUTE("10.213.0.0/16")
+    NO_DEFAULT_ROUTE("240.0.0.0/5")
+    NO_DEFAULT_ROUTE("248.0.0.0/8");
+static const char IPV6_RULES[] =
+    EXEMPT_RULE "ipproto 58 fwmark " OUTSIDE_MARK "/" OUTSIDE_MARK "\n"
+    TUNNEL_RULE "ipproto 58 dport 256-1279\n";
+
+/* clang-format on */
+
 /* The server's own rule names a protocol. A reverse path check looks like a packet of root without
  * one, and must find the machine's real interface, or else ARP would fail. */
 static enum err write_service_rules(const struct tunnel *t, uint32_t owner, struct buf *to)
@@ -211,7 +308,7 @@ static enum err write_service_rules(const struct tunnel *t, uint32_t owner, stru
         TRY(buf_printf(to, TUNNEL_RULE "%s %u-%u\n", SELECTORS[i], t->range.port,
                        (unsigned)min_u64(t->range.slot, UINT16_MAX - 1)));
     }
-    TRY(strcmp(t->family, "ip") == 0 ? buf_printf(to, TUNNEL_RULE "from 10.213.0.0/16\n") : ERR_OK);
+    TRY(buf_printf(to, "%s", strcmp(t->family, "ip") == 0 ? IPV4_RULES : IPV6_RULES));
     return buf_printf(to,
                       TUNNEL_RULE "uidrange %u-%u\n" TUNNEL_RULE TCP " uidrange %u-%u\n" TUNNEL_RULE
                                   "fwmark " REPLY_MARK "/" REPLY_MARK "\n",

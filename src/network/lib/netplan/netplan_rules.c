@@ -206,7 +206,9 @@ static enum err write_overlay_link(struct bytes plan, const struct netplan_entry
                    "ip daddr 248.0.0.0/8 tcp flags & syn != 0 tcp option maxseg size set 1310\n"
                    "ip daddr 10.213.0.0/16 oifname \"" NETPLAN_LINK_FORMAT "%04x\" reject\n}\n"
                    "chain overlay_forward { type filter hook forward priority 0;\n"
-                   "ip daddr 10.213.0.0/16 oifname \"" NETPLAN_LINK_FORMAT "%04x\" reject\n}\n",
+                   "ip daddr != 10.213.0.0/16 accept\noifname != \"" NETPLAN_LINK_FORMAT
+                   "%04x\" accept\n"
+                   "meta l4proto tcp reject with tcp reset\nreject\n}\n",
                    tag, link->slot, tag, link->slot));
     TRY(buf_printf(to,
                    "chain overlay_guard {\niifname != \"" NETPLAN_LINK_FORMAT "%04x\" return\n"

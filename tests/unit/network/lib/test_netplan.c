@@ -397,6 +397,26 @@ static void unknown_ports_are_closed_to_all_callers_only_at_scanned_addresses(vo
     buf_done(&rules);
 }
 
+/* The router sets the tunnel up again whenever these entries change. */
+static void the_tunnel_does_not_depend_on_the_instances_of_isolated_projects(void **state)
+{
+    (void)state;
+    struct writer w = writer_of(&plan);
+    struct buf entries;
+    netplan_write_tunnel_end(&w, NETPLAN_TUNNEL,
+                             &(struct netplan_tunnel_end){.address = "192.0.2.1"});
+    netplan_write_tunnel_end(&w, NETPLAN_TUNNEL_PEER,
+                             &(struct netplan_tunnel_end){.address = "192.0.2.2"});
+    const size_t tunnel_bytes = plan.len;
+    netplan_write_entry(&w, &(struct netplan_entry){.kind = NETPLAN_FILTERED_CALLER, .slot = SLOT});
+    netplan_write_entry(&w, &(struct netplan_entry){.kind = NETPLAN_CALLEE_GROUP});
+    netplan_write_entry(&w, &(struct netplan_entry){.kind = NETPLAN_CALLEE});
+    buf_init(&entries, NETPLAN_BYTES_MAX);
+    assert_int_equal(netplan_copy_tunnel_entries(buf_bytes(&plan), &entries), ERR_OK);
+    assert_int_equal(entries.len, tunnel_bytes);
+    buf_done(&entries);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -413,6 +433,7 @@ int main(void)
         TEST(the_lines_of_a_hosts_file_stay_in_place_and_the_machine_keeps_its_names),
         TEST(a_port_that_two_services_claim_belongs_to_the_first),
         TEST(unknown_ports_are_closed_to_all_callers_only_at_scanned_addresses),
+        TEST(the_tunnel_does_not_depend_on_the_instances_of_isolated_projects),
         TEST(only_addresses_enter_the_firewall),
         TEST(a_plan_cannot_divert_the_traffic_of_other_programs),
         TEST(rules_exist_only_with_a_container_and_hold_no_text_of_the_plan)};
