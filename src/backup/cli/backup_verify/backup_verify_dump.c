@@ -11,6 +11,7 @@
 #include "manifest/manifest_network.h"
 #include "offsite/offsite_loader.h"
 #include "place/place.h"
+#include "volume_restore/volume_restore.h"
 
 #include <fcntl.h>
 #include <signal.h>
@@ -283,8 +284,8 @@ enum verification_result backup_verify_dump(struct offsite_command_context *o, c
     enum verification_result result = VERIFICATION_NOT_VERIFIED;
     json_t *listing = NULL;
     size_t tries = 0;
-    if (offsite_prepare_loader(o, SCRATCH_PREFIX, client_text(part, "service"), &s.loader) !=
-            CLIENT_OK ||
+    if (offsite_prepare_loader(o, SCRATCH_PREFIX, volume_restore_service_of_dump(o, volume, part),
+                               &s.loader) != CLIENT_OK ||
         offsite_poll_api_until(
             o, offsite_sprintf(o, "the end of %s, an earlier verification", s.loader.name),
             CLI_FLEET_SERVICES, is_unused, s.loader.name) != CLIENT_OK ||

@@ -30,17 +30,6 @@ static const char *short_name_of(const char *project, const char *volume)
     return (const char *)manifest_strip_project(bytes_of_str(project), bytes_of_str(volume)).data;
 }
 
-const char *restore_qualify_volume(const struct restore_plan *plan, const char *name)
-{
-    char label[MANIFEST_NAME_MAX];
-    return plan->project == NULL
-               ? name
-               : offsite_sprintf(
-                     plan->o, "%.*s-%s",
-                     BYTES_PRINT(manifest_project_label(bytes_of_str(plan->project), label)),
-                     short_name_of(plan->project, name));
-}
-
 static bool is_used_by(const json_t *volume, const char *service)
 {
     JSON_IN_FOREACH (user, json_object_get(volume, "services")) {
@@ -61,16 +50,25 @@ static void add_volumes_of_service(const struct restore_plan *plan, const char *
     }
 }
 
+/* A service may mount a volume that another project has offered, but does not stand for it. */
+static void drop_borrowed_volumes(const struct restore_plan *plan, const char *project,
+                                  json_t *names)
+{
+    JSON_IN_FOREACH (volume, json_object_get(plan->volumes, "volumes")) {
+        if (project != NULL && cli_fleet_field_is_truthy(volume, "project") &&
+            !cli_fleet_field_is(volume, "project", project) &&
+            json_object_del(names, client_text(volume, "name")) == 0) {
+            offsite_print("The volume %s is left out, because it belongs to the project %s.",
+                          client_text(volume, "name"), client_text(volume, "project"));
+        }
+    }
+}
+
 int restore_resolve_argument(const struct restore_plan *plan, const char *argument, json_t *names)
 {
-    const char *name = restore_qualify_volume(plan, argument);
-    const json_t *volume = cli_volume_find(plan->volumes, name);
-    volume = volume != NULL ? volume : cli_volume_find_kept(plan->volumes, name);
-    if (volume != NULL && plan->project != NULL && json_object_get(volume, "project") != NULL &&
-        !cli_fleet_field_is(volume, "project", plan->project)) {
-        return client_fail(plan->o->client, CLIENT_FAILED,
-                           "the volume %s does not belong to the project %s", name, plan->project);
-    }
+    const char *name = argument;
+    CLIENT_TRY(cli_volume_resolve(plan->o->work, plan->volumes, plan->project, &name));
+    const json_t *volume = cli_volume_find_live_or_kept(plan->volumes, name);
     json_t *found = new_object(plan->o);
     struct cli_selection selection = {.service = argument};
     if (volume == NULL || is_used_by(volume, name) || is_used_by(volume, argument)) {
@@ -82,6 +80,7 @@ int restore_resolve_argument(const struct restore_plan *plan, const char *argume
         CLIENT_TRY(json_object_size(found) == 0 && selection.service != NULL
                        ? restore_add_volumes_of_group(plan, selection.service, found)
                        : CLIENT_OK);
+        drop_borrowed_volumes(plan, selection.owner, found);
     }
     /* The value says whether the user has named the volume itself. */
     (void)(json_object_size(found) > 0 ? json_object_update_missing(names, found)
@@ -274,6 +273,24 @@ void restore_add_services(struct restore_plan *plan, const json_t *volume)
     }
 }
 
+const char *volume_restore_service_of_dump(struct offsite_command_context *o, const json_t *volume,
+                                           const json_t *part)
+{
+    const char *dumper = json_string_value(json_object_get(part, "service"));
+    if (!offsite_is_dump(part) || is_used_by(volume, dumper)) {
+        return dumper;
+    }
+    JSON_IN_FOREACH (user, json_object_get(volume, "services")) {
+        json_t *release = NULL;
+        if (offsite_current_release(o, client_text(user, "name"), &release) == CLIENT_OK &&
+            cli_fleet_field_is_truthy(json_object_get(json_object_get(release, "file"), "backup"),
+                                      "restore")) {
+            return client_text(user, "name");
+        }
+    }
+    return dumper;
+}
+
 /* Returns the new target. Without `part`, the volume becomes empty. */
 static json_t *add_target(struct restore_plan *plan, const char *name, json_t *part)
 {
@@ -281,8 +298,9 @@ static json_t *add_target(struct restore_plan *plan, const char *name, json_t *p
     const char *node = plan->o->options->node;
     node = node != NULL || volume == NULL || restore_is_lost(volume) ? node
                                                                      : client_text(volume, "node");
-    json_t *target = json_pack("{s:O*,s:s*,s:O*,s:s*}", "part", part, "node", node, "service",
-                               json_object_get(part, "service"), "project", plan->project);
+    json_t *target =
+        json_pack("{s:O*,s:s*,s:s*,s:s*}", "part", part, "node", node, "service",
+                  volume_restore_service_of_dump(plan->o, volume, part), "project", plan->project);
     (void)json_object_set_new(plan->targets, name, target);
     restore_add_services(plan, volume);
     return target;
@@ -293,6 +311,8 @@ static int complete_targets(struct restore_plan *plan)
     CLIENT_TRY(restore_extend_to_groups(plan));
     OFFSITE_FOREACH_KEY (at, plan->targets) {
         const json_t *volume = cli_volume_find(plan->volumes, json_object_iter_key(at));
+        CLIENT_TRY(cli_check_owner(plan->o->work, plan->project, "volume", json_object_iter_key(at),
+                                   cli_volume_owner(plan->volumes, json_object_iter_key(at))));
         if (cli_fleet_field_is(volume, "state", "node_unreachable")) {
             (void)json_object_set(plan->lost, client_text(volume, "node"),
                                   json_object_get(volume, "node_id"));
@@ -395,8 +415,12 @@ int restore_select_other_service(struct restore_plan *plan, json_t *names)
     struct offsite_command_context *o = plan->o;
     struct cli_selection to = {0};
     json_t *release = NULL;
-    CLIENT_TRY(cli_select_services(o->work, NULL, o->options->to, false, &to));
+    const char *owner =
+        cli_volume_owner(plan->volumes, json_object_iter_key(json_object_iter(names)));
+    const int code = cli_select_destination(
+        o->work, (struct cli_scope){plan->project, o->options->env}, owner, o->options->to, &to);
     json_decref(to.services);
+    CLIENT_TRY(code);
     if (to.service == NULL) {
         return cli_usage(o->work->call, "--to needs one service, such as %s/db", to.project);
     }
@@ -443,10 +467,10 @@ int restore_select_new_volume(struct restore_plan *plan, json_t *names)
             source);
     }
     if (plan->project == NULL) { /* the copy has the same data, so it gets the same owner */
-        plan->project =
-            json_string_value(json_object_get(cli_volume_find(plan->volumes, source), "project"));
+        plan->project = cli_volume_owner(plan->volumes, source);
     }
-    const char *name = restore_qualify_volume(plan, o->options->as);
+    const char *name = o->options->as;
+    CLIENT_TRY(cli_volume_resolve(o->work, plan->volumes, plan->project, &name));
     const json_t *existing = cli_volume_find(plan->volumes, name);
     if (manifest_validate_name(bytes_of_str(name)) != NULL) {
         return cli_usage(o->work->call,

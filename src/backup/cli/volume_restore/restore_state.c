@@ -2,6 +2,7 @@
  *
  * The state is loaded into a temporary store, and no node is started on it, because that node would
  * run the backup's services. A stream goes to the cluster through JetStream's STREAM.RESTORE. */
+#include "cli_common/cli_project.h"
 #include "consumer/consumer.h"
 #include "fleet_cli/fleet_cli.h"
 #include "jetstream_api/js_snapshot.h"
@@ -24,6 +25,12 @@
 enum {
     META_GROUP = 1,
     CHUNK_BYTES = 256 * 1024
+};
+
+/* The claims of a project on a stream, as bits. The higher one prevails. */
+enum {
+    CLAIM_BY_NEED = 1,
+    CLAIM_BY_NAME = 2
 };
 
 struct state_reader {
@@ -191,26 +198,14 @@ static int put_secret(struct state_reader *r)
     return CLIENT_OK;
 }
 
-static const char *qualify_secret(const struct restore_plan *plan, const char *path)
-{
-    char text[MANIFEST_NAME_MAX];
-    const char *prefix =
-        plan->project == NULL
-            ? ""
-            : offsite_sprintf(
-                  plan->o, "%.*s/",
-                  BYTES_PRINT(manifest_project_label(bytes_of_str(plan->project), text)));
-    return strncmp(path, prefix, strlen(prefix)) == 0
-               ? path
-               : offsite_sprintf(plan->o, "%s%s", prefix, path);
-}
-
 int restore_secret(struct restore_plan *plan)
 {
     struct offsite_command_context *o = plan->o;
-    struct state_reader r = {.o = o, .name = qualify_secret(plan, o->options->secret)};
+    const struct cli_scope scope = {plan->project, o->options->env};
+    struct state_reader r = {.o = o,
+                             .name = cli_resolve_secret(o->work, scope, o->options->secret)};
     json_t *list = NULL;
-    r.target = o->options->as != NULL ? qualify_secret(plan, o->options->as) : r.name;
+    r.target = o->options->as != NULL ? cli_resolve_secret(o->work, scope, o->options->as) : r.name;
     if (!secret_store_path_is_valid(bytes_of_str(r.name)) ||
         !secret_store_path_is_valid(bytes_of_str(r.target))) {
         return cli_usage(o->work->call, SECRET_STORE_PATH_RULE);
@@ -413,6 +408,49 @@ static int copy_stream_with_token(struct state_reader *r)
     return code;
 }
 
+static bool is_stream_named_after(const char *stream, const char *project)
+{
+    char text[MANIFEST_NAME_MAX];
+    const struct bytes label = manifest_project_label(bytes_of_str(project), text);
+    if (strncmp(stream, "KV_", strlen("KV_")) == 0 ||
+        strncmp(stream, "OBJ_", strlen("OBJ_")) == 0) {
+        stream = strchr(stream, '_') + 1;
+    }
+    return label.len > 0 && bytes_has_prefix(bytes_of_str(stream), label) &&
+           stream[label.len] == '_';
+}
+
+/* A stream has only a cluster-wide name, and no recorded owner. So the selected project must have
+ * the better claim: by the stream's name, or else by `needs`. Production wins a tie, and has the
+ * streams that no service names. */
+static int check_stream_owner(const struct restore_plan *plan, const char *stream)
+{
+    struct offsite_command_context *o = plan->o;
+    const char *need = offsite_sprintf(o, "queue:%s", stream);
+    bool is_environment = cli_is_derived_environment(o->options->env);
+    int own = 0;
+    int foreign = 0;
+    json_t *list = NULL;
+    if (plan->project == NULL || is_stream_named_after(stream, plan->project)) {
+        return CLIENT_OK;
+    }
+    CLIENT_TRY(offsite_api_get_json(o, CLI_FLEET_SERVICES, &list));
+    JSON_IN_FOREACH (service, json_object_get(list, "services")) {
+        json_t *release = NULL;
+        int *claim = cli_fleet_field_is(service, "project", plan->project) ? &own : &foreign;
+        is_environment |= claim == &own && cli_fleet_field_is_truthy(service, "environment");
+        *claim |=
+            is_stream_named_after(stream, client_text(service, "project")) ? CLAIM_BY_NAME : 0;
+        CLIENT_TRY(offsite_current_release(o, client_text(service, "name"), &release));
+        JSON_IN_FOREACH (entry, json_object_get(json_object_get(release, "file"), "needs")) {
+            *claim |= bytes_eq_str(json_in_text(entry), need) ? CLAIM_BY_NEED : 0;
+        }
+    }
+    const bool is_new_name = foreign == 0 && o->options->as != NULL;
+    const bool is_own = own > foreign || (own == foreign && !is_environment) || is_new_name;
+    return cli_check_owner(o->work, plan->project, "stream", stream, is_own ? NULL : "");
+}
+
 int restore_stream(struct restore_plan *plan)
 {
     const struct offsite_options *options = plan->o->options;
@@ -424,5 +462,6 @@ int restore_stream(struct restore_plan *plan)
         return cli_usage(plan->o->work->call,
                          "stream names must not contain white space or any of . * > / \\");
     }
+    CLIENT_TRY(check_stream_owner(plan, r.target));
     return read_state(&r, copy_stream_with_token);
 }

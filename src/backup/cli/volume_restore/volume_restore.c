@@ -5,6 +5,7 @@
  * command has stopped. */
 #include "volume_restore/volume_restore.h"
 
+#include "cli_common/cli_project.h"
 #include "cluster_cli/cluster_cli.h"
 #include "fleet_cli/cli_volume.h"
 #include "json_in/json_member.h"
@@ -409,6 +410,8 @@ static int add_kept_target(struct restore_plan *plan, const json_t *kept)
     struct tunnel_client *tunnel = NULL;
     const char *name = client_text(kept, "name");
     const json_t *volume = cli_volume_find(plan->volumes, name);
+    CLIENT_TRY(cli_check_owner(plan->o->work, plan->project, "volume", name,
+                               cli_volume_owner(plan->volumes, name)));
     if (cli_fleet_field_is(volume, "state", "node_unreachable")) {
         return client_fail(
             plan->o->client, CLIENT_FAILED,

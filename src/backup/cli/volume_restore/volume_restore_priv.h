@@ -18,8 +18,6 @@ struct restore_plan {
 /* ---- restore_select.c ------------------------------------------------------------------------ */
 
 int restore_plan_init(struct offsite_command_context *o, struct restore_plan *plan);
-/* Returns the cluster-wide name of the volume `name` of the selected project. */
-const char *restore_qualify_volume(const struct restore_plan *plan, const char *name);
 /* Adds the volumes that `argument` names as keys to `names`. The argument is a service, a project,
  * or a volume that exists or has kept data; any other word is taken for a volume too. */
 int restore_resolve_argument(const struct restore_plan *plan, const char *argument, json_t *names);

@@ -185,8 +185,73 @@ int cli_select_services(const struct cli_work *work, const char *project, const 
     } else {
         code = select_by_bare_name(work, all, argument, ret_selection);
     }
+    const json_t *service =
+        ret_selection->service != NULL ? find_service(all, "name", ret_selection->service) : NULL;
+    const struct bytes owner = bytes_of_str(client_text(service, "project"));
+    ret_selection->owner = owner.len > 0 ? keep_text(work, owner) : ret_selection->project;
     json_decref(answer);
     return code;
+}
+
+/* A cluster-wide name shows its project only if it differs from the short name. Without a selected
+ * project, production's data may also go to the only service that has a name. */
+int cli_select_destination(const struct cli_work *work, struct cli_scope scope, const char *source,
+                           const char *argument, struct cli_selection *ret_selection)
+{
+    const char *home = scope.project != NULL ? scope.project : source;
+    json_t *answer = NULL;
+    CLIENT_TRY(fetch_services(work, false, false, &answer));
+    const json_t *all = json_object_get(answer, "services");
+    json_t *members = filter_services(all, "project", home != NULL ? home : "");
+    const json_t *named = find_service(all, "name", argument);
+    const bool is_explicit = strchr(argument, '/') != NULL ||
+                             (named != NULL && client_text(named, "project")[0] != '\0' &&
+                              !has_text(named, "short_name", argument));
+    const bool is_open = scope.project == NULL && json_array_size(members) > 0 &&
+                         client_text(json_array_get(members, 0), "environment")[0] == '\0';
+    const bool leaves =
+        (is_explicit || is_open) && find_service(members, "short_name", argument) == NULL;
+    json_decref(members);
+    json_decref(answer);
+    CLIENT_TRY(cli_select_services(work, leaves ? NULL : home, argument, false, ret_selection));
+    return cli_check_owner(work, cli_is_derived_environment(scope.env) ? scope.project : NULL,
+                           "service", argument,
+                           ret_selection->owner != NULL ? ret_selection->owner : "");
+}
+
+int cli_check_owner(const struct cli_work *work, const char *project, const char *kind,
+                    const char *name, const char *owner)
+{
+    if (project == NULL || owner == NULL || strcmp(project, owner) == 0) {
+        return CLIENT_OK;
+    }
+    (void)client_fail(&work->client, CLIENT_FAILED, "the %s %s does not belong to the project %s",
+                      kind, name, project);
+    return client_next(CLIENT_FAILED, "if you mean that %s, name it without --env and --project",
+                       kind);
+}
+
+const char *cli_resolve_secret(const struct cli_work *work, struct cli_scope scope,
+                               const char *path)
+{
+    if (scope.project == NULL) {
+        return path;
+    }
+    const size_t len = strlen(scope.project);
+    const size_t base_len =
+        cli_is_derived_environment(scope.env) ? len - strlen(scope.env) - 1 : len;
+    const size_t folder_len = strcspn(path, "/");
+    char *text = arena_alloc(work->call->arena, len + strlen(path) + 2);
+    check_allocated(text != NULL);
+    for (size_t i = 0; i < len; i++) {
+        text[i] = (char)(scope.project[i] == '_' ? '-' : scope.project[i]);
+    }
+    if (path[folder_len] == '/' && (folder_len == len || folder_len == base_len) &&
+        memcmp(path, text, folder_len) == 0) {
+        path += folder_len + 1;
+    }
+    (void)snprintf(text + len, strlen(path) + 2, "/%s", path);
+    return text;
 }
 
 /* ---- environments ---------------------------------------------------------------------------- */
@@ -257,6 +322,25 @@ static int read_base_project(const struct cli_work *work, const char *env, const
                            is_read ? "that file has no \"project\"" : note.text);
 }
 
+/* "shop-api" may be an ordinary project, and "shop-pr-1" may be the environment 1 of shop-pr. */
+static int check_is_environment(const struct cli_work *work, const char *project, const char *env)
+{
+    json_t *answer = NULL;
+    CLIENT_TRY(fetch_services(work, true, true, &answer));
+    json_t *members = filter_services(json_object_get(answer, "services"), "project", project);
+    const bool is_other =
+        json_array_size(members) > 0 && find_service(members, "environment", env) == NULL;
+    json_decref(members);
+    json_decref(answer);
+    if (!is_other) {
+        return CLIENT_OK;
+    }
+    (void)client_fail(&work->client, CLIENT_FAILED, "the project %s was not deployed with --env %s",
+                      project, env);
+    return client_next(CLIENT_FAILED, "to select that project, use --project %s without --env",
+                       project);
+}
+
 int cli_select_environment(const struct cli_work *work, const char *env, const char **project)
 {
     char name[LABEL_MAX + 1];
@@ -274,5 +358,5 @@ int cli_select_environment(const struct cli_work *work, const char *env, const c
                          LABEL_MAX);
     }
     *project = keep_text(work, bytes_of_str(name));
-    return CLIENT_OK;
+    return check_is_environment(work, name, env);
 }

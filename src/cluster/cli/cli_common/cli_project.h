@@ -1,5 +1,5 @@
-/* Resolves the arguments that name a deployed service or a project, for the deployment commands and
- * for `flotilla logs`.
+/* Resolves the names that commands get together with --project or --env. Volumes are resolved in
+ * cli_volume.h. These arguments name a service or a project:
  *
  *   shop/db, or db with --project shop   the service db of the project shop
  *   only --project shop                  all services of the project
@@ -30,6 +30,7 @@ struct cli_selection {
     /* The cluster-wide name of the selected service, or the argument itself if nothing that is
      * deployed has that name. NULL if a project is selected, or if there was nothing to resolve. */
     const char *service;
+    const char *owner;   /* the project of what is selected; NULL if it has none */
     const char *project; /* NULL unless a whole project is selected */
     json_t *services;    /* that project's entries of /v1/fleet/services; the caller owns them */
     bool
@@ -42,13 +43,32 @@ struct cli_selection {
 int cli_select_services(const struct cli_work *work, const char *project, const char *argument,
                         bool stale, struct cli_selection *ret_selection);
 
+/* The project that a command works in. */
+struct cli_scope {
+    const char *project; /* the result of cli_select_environment; NULL if none is selected */
+    const char *env;     /* the value of --env, or NULL */
+};
+
+/* Resolves the service to which a command copies data of the project `source`, which may be NULL.
+ * A short name means a service of that project. A name with a project may lead out of it, unless
+ * --env selects a derived environment. */
+int cli_select_destination(const struct cli_work *work, struct cli_scope scope, const char *source,
+                           const char *argument, struct cli_selection *ret_selection);
+/* Returns the path of a secret below the selected project, as in the file of an isolated project.
+ * The result is valid until the command ends. */
+const char *cli_resolve_secret(const struct cli_work *work, struct cli_scope scope,
+                               const char *path);
+/* Prints an error if `project` is selected, and the thing has another `owner`. Both may be NULL. */
+int cli_check_owner(const struct cli_work *work, const char *project, const char *kind,
+                    const char *name, const char *owner);
+
 /* True if `env`, the value of --env or NULL, selects a project that is derived from another. The
  * environment "production" is that other project itself. */
 bool cli_is_derived_environment(const char *env);
 /* Reports a usage error if `name`, the value of `flag` or NULL, cannot name an environment. */
 int cli_check_environment_name(const struct cli_work *work, const char *flag, const char *name);
 /* Sets `*project`, the value of --project, to the project that `env` selects. Does nothing if `env`
- * is NULL. Call it once. */
+ * is NULL. Fails if a project with that name runs, but is not that environment. Call it once. */
 int cli_select_environment(const struct cli_work *work, const char *env, const char **project);
 
 #endif

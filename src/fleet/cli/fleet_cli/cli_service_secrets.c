@@ -82,22 +82,12 @@ static bool is_in_folder(const char *path, struct bytes folder)
     return bytes_has_prefix(bytes_of_str(path), folder) && path[folder.len] == '/';
 }
 
-/* Writes the path of the secret that the first argument names. With a selected project,
- * the path is below that project, as in the service file of an isolated project. */
+/* Writes the path of the secret that the first argument names. */
 static int resolve_secret_path(const struct cli_work *work, char path[PATH_TEXT_MAX])
 {
-    char text[MANIFEST_NAME_MAX];
-    const struct fleet_cli_options *options = fleet_options(work);
-    const char *given = work->words.at[0];
     CLIENT_TRY(select_project(work));
-    const struct bytes label = manifest_project_label(
-        bytes_of_str(options->project != NULL ? options->project : ""), text);
-    const size_t suffix = cli_is_derived_environment(options->env) ? strlen(options->env) + 1 : 0;
-    const bool has_project =
-        label.len > 0 && (is_in_folder(given, label) ||
-                          is_in_folder(given, bytes_of(label.data, label.len - suffix)));
-    (void)snprintf(path, PATH_TEXT_MAX, "%.*s%s%s", BYTES_PRINT(label), label.len > 0 ? "/" : "",
-                   has_project ? strchr(given, '/') + 1 : given);
+    const struct cli_scope scope = {fleet_options(work)->project, fleet_options(work)->env};
+    (void)snprintf(path, PATH_TEXT_MAX, "%s", cli_resolve_secret(work, scope, work->words.at[0]));
     return secret_store_path_is_valid(bytes_of_str(path))
                ? CLIENT_OK
                : cli_usage(work->call, SECRET_STORE_PATH_RULE);

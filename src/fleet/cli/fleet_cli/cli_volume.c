@@ -71,24 +71,45 @@ static const char *qualify_name(const struct cli_work *work, struct bytes projec
     return text;
 }
 
+const json_t *cli_volume_find_live_or_kept(const json_t *answer, const char *name)
+{
+    const json_t *volume = cli_volume_find(answer, name);
+    return volume != NULL ? volume : cli_volume_find_kept(answer, name);
+}
+
+const char *cli_volume_owner(const json_t *answer, const char *name)
+{
+    return json_string_value(
+        json_object_get(cli_volume_find_live_or_kept(answer, name), "project"));
+}
+
+int cli_volume_resolve(const struct cli_work *work, const json_t *answer, const char *project,
+                       const char **name)
+{
+    if (project == NULL) {
+        return CLIENT_OK;
+    }
+    const char *qualified = qualify_name(work, bytes_of_str(project), *name);
+    if (cli_volume_find_live_or_kept(answer, qualified) != NULL ||
+        !cli_fleet_field_is(cli_volume_find(answer, *name), "project", project)) {
+        *name = qualified;
+    }
+    return cli_check_owner(work, project, "volume", *name, cli_volume_owner(answer, *name));
+}
+
 int cli_volume_resolve_arguments(const struct cli_work *work, size_t count)
 {
     json_t *answer = NULL;
     CLIENT_TRY(cli_fleet_select_project(work));
     const char *project = fleet_options(work)->project;
     int code = project != NULL ? cli_fleet_get(&work->client, CLI_VOLUMES, &answer) : CLIENT_OK;
-    for (size_t i = 0; i < count && project != NULL && code == CLIENT_OK; i++) {
-        const char *name = qualify_name(work, bytes_of_str(project), work->words.at[i]);
-        const json_t *volume = cli_volume_find(answer, name);
-        volume = volume != NULL ? volume : cli_volume_find_kept(answer, name);
-        if (volume == NULL &&
-            cli_fleet_field_is(cli_volume_find(answer, work->words.at[i]), "project", project)) {
-            continue;
-        }
-        work->words.at[i] = name;
-        if (volume != NULL && !cli_fleet_field_is(volume, "project", project)) {
-            code = client_fail(&work->client, CLIENT_FAILED,
-                               "the volume %s does not belong to the project %s", name, project);
+    for (size_t i = 0; i < count && code == CLIENT_OK; i++) {
+        code = cli_volume_resolve(work, answer, project, &work->words.at[i]);
+        const json_t *volume = cli_volume_find_live_or_kept(answer, work->words.at[i]);
+        if (code == CLIENT_OK &&
+            volume != NULL) { /* these commands also spare a volume without a project */
+            code = cli_check_owner(work, project, "volume", work->words.at[i],
+                                   client_text(volume, "project"));
         }
     }
     json_decref(answer);

@@ -21,6 +21,13 @@ int cli_volume_remove(const struct cli_work *work);
 const json_t *cli_volume_find(const json_t *answer, const char *name);
 /* Returns the newest kept data of the volume in that response, or NULL. */
 const json_t *cli_volume_find_kept(const json_t *answer, const char *name);
+const json_t *cli_volume_find_live_or_kept(const json_t *answer, const char *name);
+/* Returns the project of a volume or of its kept data, or NULL. */
+const char *cli_volume_owner(const json_t *answer, const char *name);
+/* Replaces `*name` with the cluster-wide name of that volume of `project`, which may be NULL. Fails
+ * if the result is the volume of another project. */
+int cli_volume_resolve(const struct cli_work *work, const json_t *answer, const char *project,
+                       const char **name);
 /* True if two volumes of that response belong to different members of one replica group. */
 bool cli_volume_are_replicas(const json_t *a, const json_t *b);
 /* Like cli_volume_find, but prints an error if there is no such volume. */
