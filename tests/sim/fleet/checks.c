@@ -155,7 +155,9 @@ static void check_volumes_at_start(struct fleet_simulation *w, const struct sim_
         }
     }
     PROCS_FOREACH (w, p) {
-        if (p != proc && p->app == proc->app && p->runs && p->row.role == FLEET_SERVER &&
+        const bool must_exclude =
+            p->app == proc->app || (p->spec->is_database && proc->spec->is_database);
+        if (p != proc && must_exclude && p->runs && p->row.role == FLEET_SERVER &&
             proc->row.role == FLEET_SERVER && (volumes_of(p) & volumes_of(proc)) != 0 &&
             (p->spec->is_single || proc->spec->is_single)) {
             report_violation(w, "%.*s-%u starts while %.*s-%u writes", NAMED(proc), NAMED(p));
@@ -390,6 +392,9 @@ static bool has_capacity(struct fleet_simulation *w, const struct sim_service *a
     PROCS_FOREACH (w, p) {
         mib += host_of(w, p) == host && p->runs ? p->spec->mib : 0;
         same += host_of(w, p) == host && p->runs && p->app == app && p->spec == spec;
+        if (p->runs && p->app != app && p->spec->is_database && spec->is_database) {
+            return false;
+        }
     }
     bool is_open = !host->is_draining;
     for (uint32_t i = 0; i < VOLUMES; i++) {

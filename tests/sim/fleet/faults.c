@@ -38,6 +38,7 @@ static const struct fault_profile PROFILES[] = {
     {"shared-volumes", ALL, false, false, 10, true, true, false},
     {"adaptive", ALL, false, false, 0, false, false, true},
     {"uploads", ALL, false, false, 0, true, false, true},
+    {"databases", ALL, false, false, 0, true, false, false},
 };
 
 size_t sim_profile_count(void)
@@ -121,6 +122,8 @@ static void describe_service(struct fleet_simulation *w, const struct sim_servic
         !has_order && (spec->is_exclusive || (spec->volumes & (shares ? ~1U : ~0U)) != 0);
     MUST(buf_printf(to, "%s", shares ? "shareable_volumes=a;" : ""));
     spec->is_single = is_single;
+    spec->is_database = strcmp(w->profile->name, "databases") == 0 && spec->volumes == 1;
+    MUST(buf_printf(to, "%s", spec->is_database ? "run=postgres;" : ""));
     spec->stops_first = has_order && with_probability(w, 70);
     if (has_order) {
         MUST(buf_printf(to, "rollout.order=%s;", spec->stops_first ? "stop-first" : "start-first"));

@@ -75,6 +75,7 @@ struct release_spec {
     bool is_single;   /* exclusive, or the sole writer of its volumes */
     bool stops_first; /* by rollout.order */
     bool is_portless;
+    bool is_database;  /* a server that must be the only one on its one volume */
     bool reports_page; /* with FLAW_HANG: its nodes report that it has failed verify_route */
     bool is_adaptive;
     bool promotes_idle; /* rollout.low_traffic is promote */

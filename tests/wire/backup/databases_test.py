@@ -112,6 +112,25 @@ def postgres_loads_roles_databases_and_extensions_and_keeps_its_password() -> No
             check("has the data of PostgreSQL 99" in output, output)
 
 
+def a_renamed_postgres_keeps_its_rows_and_its_published_port() -> None:
+    site = Site(PROGRAM)
+    site.fleet.root.chmod(0o755)
+    with site:
+        site.add("postgres")
+        port = rig.free_ports(1)[0]
+        text = site.file.read_text().replace("    port: 5432\n", f"    port: 5432\n    publish: '{port}:5432'\n")
+        site.file.write_text(text)
+        site.run("deploy")
+        site.shell("production", "db", "psql -c 'CREATE TABLE orders AS SELECT 7'")
+        site.file.write_text(text.replace("  db:", "  pg:").replace("[db]", "[pg]"))
+        check("deploy with --remove-orphans" in site.run("deploy", code=1), "the error has no next step")
+        check("uses ${DB_HOST}" in site.run("deploy", "--remove-orphans", code=1), "the URL would lead nowhere")
+        site.file.write_text(site.file.read_text().replace("${DB_", "${PG_"))
+        site.run("deploy", "--remove-orphans")
+        check(site.shell("production", "web", 'psql -XAtc "TABLE orders" "$DATABASE_URL"') == b"7\n", "the row is lost")
+        rig.wait_until("the port leads to the server", lambda: subprocess.run(["pg_isready", "-qh127.0.0.1", f"-p{port}"], check=False).returncode == 0)
+
+
 def mariadb_loads_users_and_databases_and_keeps_its_password() -> None:
     script = images.Layer().file("/docker-entrypoint-initdb.d/schema.sql", "CREATE TABLE orders (n int); INSERT INTO orders VALUES (1);")
     with site_with("mariadb", [script]) as site:
@@ -217,6 +236,7 @@ if __name__ == "__main__":
     if os.geteuid() != 0 or not all(map(shutil.which, ["runc", "catatonit", "bsdtar", "nft", "busybox", "skopeo", "psql", "mariadb", "redis-cli"])):
         sys.exit(rig.skip_all("needs root, runc, catatonit, bsdtar, nft, busybox, skopeo, PostgreSQL, MariaDB and Redis"))
     sys.exit(machines.run_cases([postgres_loads_roles_databases_and_extensions_and_keeps_its_password,
+                                 a_renamed_postgres_keeps_its_rows_and_its_published_port,
                                  mariadb_loads_users_and_databases_and_keeps_its_password,
                                  redis_keeps_acknowledged_writes_and_a_loaded_dump_when_it_is_killed,
                                  imported_databases_are_dumped_with_their_own_users, the_guides_commands_migrate_to_another_major_version,

@@ -42,6 +42,7 @@ rows = {
   'wire_self_registration': {},
   'wire_separation': {},
   'wire_service_file': {'tags': ['smoke']},
+  'wire_rename': {'timeout': 400},
   'wire_shared_volumes': {'timeout': 400},
   'wire_shipping': {'timeout': 400},
   'wire_spawner': {'tags': ['smoke']},

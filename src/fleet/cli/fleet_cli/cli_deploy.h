@@ -33,6 +33,11 @@ struct deploy_service_definition {
     bool is_referred_to;            /* a release that was posted earlier has `name` in it */
     bool opens_port;                /* publishes a port that its last release did not */
     char query[CLI_FLEET_PATH_MAX]; /* "&artifact=HASH" once `dir` is uploaded */
+    /* The services that the file no longer has, and that write to a volume which this one takes
+     * over. Maps their names to true if they are removed first, and to false if they are only
+     * stopped. May be NULL. */
+    json_t *predecessors;
+    bool is_renamed; /* a predecessor has the same program and variables */
     /* The command's state for this service. With several services, messages begin with its name. */
     struct cli_work work;
     struct fleet_cli_options options;
@@ -51,11 +56,16 @@ struct deploy_command {
     const struct doc *block;  /* the environment's overrides; NULL if there are none */
     bool is_several;          /* the file has the key `services` */
     json_t *deployed; /* for a project: the cluster's services before the command; otherwise NULL */
+    json_t *ended;    /* has the predecessors that this command has ended as keys */
     /* the `prepare` commands that ran last, and what they were told about the nodes */
     struct shape_list prepared;
     char prepared_for[CLI_FLEET_PATH_MAX];
     char prepared_runtimes[CLI_FLEET_PATH_MAX];
 };
+
+/* Implemented in cli_fleet_control.c. Stops or starts the service with this cluster-wide name, or
+ * removes it if `action` is empty. Waits despite --detach, and prints no JSON. */
+int cli_fleet_complete_action(const struct cli_work *work, const char *name, const char *action);
 
 /* ---- cli_deploy_load.c ----------------------------------------------------------------------- */
 
@@ -106,6 +116,16 @@ int cli_deploy_resolve_image(const struct deploy_command *d, struct deploy_servi
 
 /* For a file with a project, fetches `d->deployed` and decides which services are adopted. */
 int cli_deploy_prepare_project(struct deploy_command *d);
+/* Returns the entry of `d->deployed` for a service of the project, or NULL. */
+const json_t *cli_deploy_find_member(const struct deploy_command *d, struct bytes short_name);
+/* True if an entry of `d->deployed` belongs to the project, but is not in the file. */
+bool cli_deploy_is_orphan(const struct deploy_command *d, const json_t *service);
+/* Fetches the newest release of an entry of `d->deployed`. The caller owns the result. */
+int cli_deploy_fetch_newest_release(const struct deploy_command *d, const json_t *service,
+                                    json_t **ret_release);
+/* True if a release's file and a written one have the same program and, apart from the paths of
+ * secrets, the same variables. */
+bool cli_deploy_is_same_service(const json_t *running, const json_t *written);
 /* Finds out whether a volume of the file exists that no service uses. */
 int cli_deploy_find_idle_volume(const struct deploy_command *d, bool *ret_exists);
 /* Appends the newest service files of the project's services, and of those that it adopts. */
@@ -124,6 +144,8 @@ void cli_deploy_name_siblings(const struct deploy_command *d,
  * yet, so the body refers to them as PROJECT-NAME, and not to another project's namesakes. */
 int cli_deploy_dry_run_body(const struct deploy_command *d,
                             const struct deploy_service_definition *s, struct buf *to);
+/* True if the service is a predecessor that is removed before its successor starts. */
+bool cli_deploy_removes_first(const struct deploy_command *d, const char *name);
 /* Warns of the project's services that are not in the file, or removes them. */
 int cli_deploy_handle_orphans(const struct deploy_command *d);
 
@@ -139,6 +161,15 @@ int cli_deploy_review_anonymous_volumes(struct deploy_service_definition *s,
 /* Adds `volume_group` to the `json` of the services that share volumes, and creates the volumes in
  * `seed`. Fails if volumes that must be on one node are on different nodes. */
 int cli_deploy_prepare_volumes(struct deploy_command *d);
+/* With --remove-orphans, sets `predecessors` of the chosen services. Without the flag, fails if a
+ * renamed server would run beside its predecessor. */
+int cli_deploy_find_predecessors(struct deploy_command *d);
+/* Ends the service's predecessors, and waits until their instances have exited. */
+int cli_deploy_end_predecessors(const struct deploy_command *d,
+                                const struct deploy_service_definition *s);
+/* After a failed deployment, starts the stopped predecessors again if no release works. */
+void cli_deploy_resume_predecessors(const struct deploy_command *d,
+                                    const struct deploy_service_definition *s);
 /* Replaces `rollout.order: auto` with the order that suits the image. */
 void cli_deploy_resolve_order(struct deploy_service_definition *s,
                               const struct image_config *image);

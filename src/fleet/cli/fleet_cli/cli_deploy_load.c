@@ -294,6 +294,7 @@ int cli_deploy_load(struct deploy_command *d, const struct cli_work *work, const
 {
     struct doc_services file = {.count = 0};
     d->work = work;
+    d->ended = json_object();
     buf_init(&d->text, DEPLOY_FILE_MAX);
     arena_init(&d->arena, MANIFEST_CHUNK_BYTES, DOC_SERVICES_TREE_MAX);
     CLIENT_TRY(read_service_file(d, given, &file));
@@ -330,9 +331,11 @@ void cli_deploy_free(struct deploy_command *d)
     for (size_t i = 0; i < d->count; i++) {
         json_decref(d->services[i].json);
         json_decref(d->services[i].source);
+        json_decref(d->services[i].predecessors);
     }
     mem_free(d->services);
     json_decref(d->deployed);
+    json_decref(d->ended);
     arena_done(&d->arena);
     buf_done(&d->text);
 }

@@ -65,7 +65,8 @@ static const char *find_rival(const struct deploy_command *d,
     }
     JSON_IN_FOREACH (service, services) {
         if (publishes(service, port) && !cli_fleet_field_is(service, "state", "removing") &&
-            !is_deployed_now(d, client_text(service, "name"))) {
+            !is_deployed_now(d, client_text(service, "name")) &&
+            !cli_deploy_removes_first(d, client_text(service, "name"))) {
             return client_text(service, "name");
         }
     }

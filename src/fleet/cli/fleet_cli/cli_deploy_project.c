@@ -32,7 +32,7 @@ static struct bytes project_of(const struct deploy_command *d)
     return d->services->manifest.project;
 }
 
-static const json_t *find_member(const struct deploy_command *d, struct bytes short_name)
+const json_t *cli_deploy_find_member(const struct deploy_command *d, struct bytes short_name)
 {
     JSON_IN_FOREACH (service, json_object_get(d->deployed, "services")) {
         if (bytes_eq_str(project_of(d), client_text(service, "project")) &&
@@ -49,13 +49,13 @@ static const json_t *find_namesake(const struct deploy_command *d, const struct 
         if (bytes_eq_str(m->name, client_text(service, "name")) && !cli_deploy_is_environment(d) &&
             json_object_get(service, "project") == NULL &&
             !cli_fleet_field_is(service, "state", "removing")) {
-            return find_member(d, manifest_short_name(m)) == NULL ? service : NULL;
+            return cli_deploy_find_member(d, manifest_short_name(m)) == NULL ? service : NULL;
         }
     }
     return NULL;
 }
 
-static bool is_orphan(const struct deploy_command *d, const json_t *service)
+bool cli_deploy_is_orphan(const struct deploy_command *d, const json_t *service)
 {
     for (size_t i = 0; i < d->count; i++) {
         if (bytes_eq_str(manifest_short_name(&d->services[i].manifest),
@@ -67,8 +67,8 @@ static bool is_orphan(const struct deploy_command *d, const json_t *service)
            !cli_fleet_field_is(service, "state", "removing");
 }
 
-static int fetch_newest_release(const struct deploy_command *d, const json_t *service,
-                                json_t **ret_release)
+int cli_deploy_fetch_newest_release(const struct deploy_command *d, const json_t *service,
+                                    json_t **ret_release)
 {
     char path[CLI_FLEET_PATH_MAX];
     (void)snprintf(path, sizeof(path), CLI_FLEET_SERVICES "/%s/releases/%u",
@@ -191,6 +191,20 @@ static enum likeness compare_programs(const json_t *running, const json_t *writt
                : SAME_PROGRAM;
 }
 
+bool cli_deploy_is_same_service(const json_t *running, const json_t *written)
+{
+    json_t *env = json_object_get(written, "env");
+    bool is_same = compare_programs(running, written) != OTHER_PROGRAM &&
+                   is_same_value(json_object_get(running, "container"),
+                                 json_object_get(written, "container"), "args");
+    for (void *at = json_object_iter(env); at != NULL; at = json_object_iter_next(env, at)) {
+        const char *name = json_object_iter_key(at);
+        is_same = is_same && (strstr(client_text(env, name), "secret:") != NULL ||
+                              is_same_value(json_object_get(running, "env"), env, name));
+    }
+    return is_same;
+}
+
 static int compare_with_namesake(const struct deploy_command *d,
                                  const struct deploy_service_definition *s,
                                  enum likeness *ret_likeness)
@@ -202,7 +216,7 @@ static int compare_with_namesake(const struct deploy_command *d,
     if (namesake == NULL) {
         return CLIENT_OK;
     }
-    CLIENT_TRY(fetch_newest_release(d, namesake, &release));
+    CLIENT_TRY(cli_deploy_fetch_newest_release(d, namesake, &release));
     const json_t *file = json_object_get(release, "file");
     weigh_volumes(d, &s->manifest, file, &evidence);
     weigh_secrets(project_of(d), json_object_get(file, "env"), json_object_get(s->json, "env"),
@@ -363,10 +377,12 @@ static bool exchanges_services(const struct deploy_command *d)
     bool adds = false;
     bool lacks = false;
     for (size_t i = 0; i < d->count; i++) {
-        adds = adds || find_member(d, manifest_short_name(&d->services[i].manifest)) == NULL;
+        adds = adds ||
+               (!d->services[i].is_renamed &&
+                cli_deploy_find_member(d, manifest_short_name(&d->services[i].manifest)) == NULL);
     }
     JSON_IN_FOREACH (service, json_object_get(d->deployed, "services")) {
-        lacks = lacks || is_orphan(d, service);
+        lacks = lacks || cli_deploy_is_orphan(d, service);
     }
     return adds && lacks;
 }
@@ -379,12 +395,12 @@ static int list_doubtful_replacements(const struct deploy_command *d, struct wri
     bool changes_data = false;
     for (size_t i = 0; i < d->count; i++) {
         const struct deploy_service_definition *s = &d->services[i];
-        const json_t *member = find_member(d, manifest_short_name(&s->manifest));
+        const json_t *member = cli_deploy_find_member(d, manifest_short_name(&s->manifest));
         json_t *release = NULL;
         if (member == NULL || cli_fleet_field_is(member, "state", "removing")) {
             continue;
         }
-        CLIENT_TRY(fetch_newest_release(d, member, &release));
+        CLIENT_TRY(cli_deploy_fetch_newest_release(d, member, &release));
         const json_t *file = json_object_get(release, "file");
         if (compare_programs(file, s->json) == SAME_DEFINITION) {
             keeps_any = true;
@@ -433,7 +449,8 @@ static bool is_name_of_other_project(const struct deploy_command *d, struct byte
 {
     JSON_IN_FOREACH (service, json_object_get(d->deployed, "services")) {
         if (bytes_eq_str(name, client_text(service, "name"))) {
-            return cli_fleet_field_is_truthy(service, "project") && find_member(d, name) == NULL;
+            return cli_fleet_field_is_truthy(service, "project") &&
+                   cli_deploy_find_member(d, name) == NULL;
         }
     }
     return false;
@@ -573,6 +590,7 @@ int cli_deploy_prepare_project(struct deploy_command *d)
     }
     CLIENT_TRY(require_projects(d));
     CLIENT_TRY(reject_other_project_of_that_name(d));
+    CLIENT_TRY(cli_deploy_find_predecessors(d));
     CLIENT_TRY(reject_other_application(d));
     CLIENT_TRY(reject_reference_to_omitted_service(d));
     CLIENT_TRY(choose_adoptions(d));
@@ -604,7 +622,7 @@ int cli_deploy_fetch_running_files(const struct deploy_command *d, json_t *files
         }
         if (is_own) {
             json_t *release = NULL;
-            CLIENT_TRY(fetch_newest_release(d, service, &release));
+            CLIENT_TRY(cli_deploy_fetch_newest_release(d, service, &release));
             (void)json_array_append(files, json_object_get(release, "file"));
             json_decref(release);
         }
@@ -623,7 +641,7 @@ void cli_deploy_learn_name(const struct deploy_command *d, struct deploy_service
         return;
     }
     const struct bytes short_name = manifest_short_name(&s->manifest);
-    if (find_member(d, short_name) == NULL && !cli_deploy_is_environment(d) &&
+    if (cli_deploy_find_member(d, short_name) == NULL && !cli_deploy_is_environment(d) &&
         !bytes_eq_str(short_name, name)) {
         cli_fleet_print(&s->work,
                         "%s: the name is taken, so this service is %s outside its project", s->name,
@@ -653,7 +671,8 @@ static void name_future_sibling(const struct deploy_command *d, json_t *referenc
     for (size_t i = 0; i < d->count; i++) {
         struct deploy_service_definition *other = &d->services[i];
         const struct bytes short_name = manifest_short_name(&other->manifest);
-        if (bytes_eq(json_in_text(reference), short_name) && find_member(d, short_name) == NULL) {
+        if (bytes_eq(json_in_text(reference), short_name) &&
+            cli_deploy_find_member(d, short_name) == NULL) {
             char label[MANIFEST_NAME_MAX];
             char guess[MANIFEST_NAME_MAX + 1];
             const bool is_unknown =
@@ -700,12 +719,22 @@ int cli_deploy_dry_run_body(const struct deploy_command *d,
 
 /* ---- services that the file no longer has ---------------------------------------------------- */
 
+bool cli_deploy_removes_first(const struct deploy_command *d, const char *name)
+{
+    bool found = false;
+    for (size_t i = 0; i < d->count && !found; i++) {
+        found = json_is_true(json_object_get(d->services[i].predecessors, name));
+    }
+    return found;
+}
+
 int cli_deploy_handle_orphans(const struct deploy_command *d)
 {
     JSON_IN_FOREACH (service, json_object_get(d->deployed, "services")) {
         char path[CLI_FLEET_PATH_MAX];
         const char *name = client_text(service, "name");
-        if (!d->is_several || !is_orphan(d, service)) {
+        if (!d->is_several || !cli_deploy_is_orphan(d, service) ||
+            cli_deploy_removes_first(d, name)) {
             continue;
         }
         if (!fleet_options(d->work)->remove_orphans) {

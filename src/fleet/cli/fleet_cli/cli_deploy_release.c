@@ -53,7 +53,8 @@ int cli_deploy_post(const struct deploy_command *d, const struct deploy_service_
 {
     char target[2 * CLI_FLEET_PATH_MAX];
     struct buf body;
-    (void)snprintf(target, sizeof(target), "/v1/fleet/deploy?force=%d%s%s%s", s->options.force,
+    (void)snprintf(target, sizeof(target), "/v1/fleet/deploy?force=%d%s%s%s%s", s->options.force,
+                   s->predecessors != NULL ? "&stops-rival" : "",
                    s->options.upgrade_database ? "&upgrade-database" : "",
                    s->adopts ? "&adopt" : "", is_dry_run ? "&dry-run" : s->query);
     buf_init(&body, DEPLOY_FILE_MAX);
@@ -82,10 +83,37 @@ static int restart_if_completed(const struct deploy_service_definition *s)
     return code;
 }
 
+/* The stable release of a caller has lost its server, so a canary would only prolong the outage.
+ * The request fails without harm if the rollout has already ended. */
+static void promote_caller_of_renamed(const struct deploy_command *d,
+                                      const struct deploy_service_definition *s)
+{
+    char path[CLI_FLEET_PATH_MAX];
+    struct http_reply reply = {.status = 0};
+    const char *renamed = NULL;
+    for (size_t i = 0; i < d->count; i++) {
+        const struct deploy_service_definition *other = &d->services[i];
+        if (s->after[i] && other->is_renamed && other->predecessors != NULL) {
+            renamed = other->name;
+        }
+    }
+    if (renamed != NULL &&
+        cli_fleet_service_path(&s->work, s->name, "/promote", path) == CLIENT_OK &&
+        client_try(&s->work.client, HTTP1_METHOD_POST, bytes_of_str(path), BYTES_LITERAL(""),
+                   &reply, &(struct err_note){{0}}) == ERR_OK &&
+        reply.status == 200) {
+        cli_fleet_print(&s->work,
+                        "skipping the canary, because the stable release uses the old name of %s",
+                        renamed);
+    }
+    http_reply_done(&reply);
+}
+
 static int create_release(const struct deploy_command *d, struct deploy_service_definition *s,
                           json_t **ret_answer)
 {
     cli_deploy_name_siblings(d, s);
+    CLIENT_TRY(cli_deploy_end_predecessors(d, s));
     CLIENT_TRY(cli_deploy_post(d, s, false, ret_answer));
     CLIENT_TRY(cli_deploy_confirm_name(d, s, *ret_answer));
     cli_fleet_print(&s->work, "%s: %srelease %u", s->name,
@@ -94,6 +122,7 @@ static int create_release(const struct deploy_command *d, struct deploy_service_
     cli_deploy_warn_of_route_conflicts(s);
     cli_deploy_warn_of_literal_env(s, *ret_answer);
     if (cli_fleet_field_is_truthy(*ret_answer, "new")) {
+        promote_caller_of_renamed(d, s);
         cli_fleet_warn_of_weaker_release(&s->work.client, s->name,
                                          cli_fleet_uint_field(*ret_answer, "release"));
     }
@@ -226,6 +255,9 @@ static void finish_service_rollout(struct multi_service_deploy_state *r, size_t 
 {
     r->rollouts[index].state =
         code == CLIENT_OK ? SERVICE_ROLLOUT_SUCCEEDED : SERVICE_ROLLOUT_FAILED;
+    if (code != CLIENT_OK) {
+        cli_deploy_resume_predecessors(r->d, &r->d->services[index]);
+    }
     if (r->code == CLIENT_OK) {
         r->code = code;
     }

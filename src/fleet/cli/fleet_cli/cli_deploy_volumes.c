@@ -1,6 +1,7 @@
 /* Prepares the volumes of a service file for `flotilla deploy`. The cluster gets one service at a
  * time, so each service carries the needs of its group in `volume_group`. Also decides whether
- * instances may overlap, where the file leaves that to the image. */
+ * instances may overlap, where the file leaves that to the image, and hands the volumes of a
+ * renamed service to its successor. */
 #include "fleet/fleet_anonymous.h"
 #include "fleet_cli/cli_deploy.h"
 #include "fleet_cli/cli_volume.h"
@@ -11,6 +12,8 @@
 #include "manifest/manifest_volume.h"
 #include "name_hints/name_hints.h"
 #include "volume_seed/volume_seed.h"
+
+#include <stdio.h>
 
 /* Fails if the cluster has volumes of the group on different nodes. */
 static int check_one_node(const struct deploy_command *d, const struct volume_group *group,
@@ -268,4 +271,179 @@ void cli_deploy_resolve_order(struct deploy_service_definition *s, const struct 
     m->rollout.order = overlaps ? MANIFEST_START_FIRST : MANIFEST_STOP_FIRST;
     (void)json_object_set_new(json_object_get(s->json, "rollout"), "order",
                               json_string(overlaps ? "start-first" : "stop-first"));
+}
+
+/* ---- renamed services ------------------------------------------------------------------------ */
+
+static bool is_enabled_user(const json_t *volume, const char *service)
+{
+    JSON_IN_FOREACH (user, json_object_get(volume, "services")) {
+        if (cli_fleet_field_is(user, "name", service)) {
+            return cli_fleet_field_is_truthy(user, "enabled");
+        }
+    }
+    return false;
+}
+
+/* Returns a volume that the release's `file` writes to and `m` keeps to itself, or NULL. */
+static const json_t *find_common_volume(const struct manifest *m, const json_t *file,
+                                        const json_t *existing)
+{
+    char name[VOLUME_GROUP_NAME_MAX];
+    for (uint32_t i = 0; i < m->volumes.count; i++) {
+        const struct manifest_volume own = manifest_volume_at(m, i);
+        volume_group_cluster_name(m, own.name, name);
+        JSON_IN_FOREACH (entry, json_object_get(file, "volumes")) {
+            const struct manifest_volume other = manifest_parse_volume(json_in_text(entry));
+            if (bytes_eq_str(other.name, name) && bytes_eq(other.subpath, own.subpath) &&
+                !other.is_read_only && manifest_keeps_volume_to_itself(m, i)) {
+                return cli_volume_find(existing, name);
+            }
+        }
+    }
+    return NULL;
+}
+
+/* `flotilla add` writes ${DB_HOST} into `provides`, and that variable ends with the name "db". */
+static int reject_old_host_variable(const struct deploy_command *d, const json_t *orphan)
+{
+    char name[MANIFEST_NAME_MAX + sizeof("_HOST")];
+    char reference[2 * CLI_FLEET_TEXT_MAX];
+    (void)snprintf(name, sizeof(name), "%.*s_HOST", MANIFEST_NAME_MAX,
+                   client_text(orphan, "short_name"));
+    for (char *at = name; *at != '\0'; at++) {
+        *at = (char)(*at == '-' ? '_' : *at >= 'a' ? *at - 'a' + 'A' : *at);
+    }
+    (void)snprintf(reference, sizeof(reference), "${%s}", name);
+    for (const struct deploy_service_definition *s = d->services; s < d->services + d->count; s++) {
+        json_t *env = json_object_get(s->json, "env");
+        for (void *at = json_object_iter(env); at != NULL; at = json_object_iter_next(env, at)) {
+            if (json_object_get(env, name) == NULL &&
+                strstr(client_text(env, json_object_iter_key(at)), reference) != NULL) {
+                (void)client_fail(&d->work->client, CLIENT_FAILED,
+                                  "nothing was deployed, because %s of %s uses %s, and the file no "
+                                  "longer has that service",
+                                  json_object_iter_key(at), s->name, reference);
+                return client_next(CLIENT_FAILED, "use the new name in ${NAME_HOST} and "
+                                                  "${NAME_PORT}, under \"provides\" or \"env\"");
+            }
+        }
+    }
+    return CLIENT_OK;
+}
+
+/* Decides whether `s` succeeds `orphan`, whose newest release has `file`. The cluster keeps only
+ * the servers of databases apart. Here the rename itself is visible, so any program is covered. */
+static int consider_predecessor(const struct deploy_command *d, struct deploy_service_definition *s,
+                                const json_t *orphan, const json_t *file, const json_t *existing)
+{
+    const struct manifest *m = &s->manifest;
+    const char *name = client_text(file, "name");
+    const json_t *volume = s->is_chosen ? find_common_volume(m, file, existing) : NULL;
+    const json_t *self = cli_deploy_find_member(d, manifest_short_name(m));
+    const bool is_same = cli_deploy_is_same_service(file, s->json);
+    const bool was_interrupted = is_same && !is_enabled_user(volume, name);
+    if (volume == NULL ||
+        (is_enabled_user(volume, client_text(self, "name")) && !was_interrupted)) {
+        return CLIENT_OK;
+    }
+    s->is_renamed = s->is_renamed || is_same;
+    if (s->options.remove_orphans) {
+        CLIENT_TRY(reject_old_host_variable(d, orphan));
+        /* A stopped service would keep its ports and routes from its successor. */
+        const bool removes =
+            (m->publish.count > 0 && json_array_size(json_object_get(file, "publish")) > 0) ||
+            (m->route.count > 0 &&
+             json_equal(json_object_get(file, "route"), json_object_get(s->json, "route")));
+        s->predecessors = s->predecessors != NULL ? s->predecessors : json_object();
+        (void)json_object_set(s->predecessors, name, json_boolean(removes));
+    } else if (is_same && is_enabled_user(volume, name) && manifest_is_container(m) &&
+               m->listen != MANIFEST_LISTEN_NONE) {
+        (void)client_fail(&d->work->client, CLIENT_FAILED,
+                          "nothing was deployed, because %s and %s, which is not in the file, "
+                          "would run the same server on the volume %s",
+                          s->name, name, client_text(volume, "name"));
+        return client_next(CLIENT_FAILED,
+                           "if you have renamed the service, deploy with --remove-orphans; "
+                           "otherwise use another volume or another project");
+    }
+    return CLIENT_OK;
+}
+
+int cli_deploy_find_predecessors(struct deploy_command *d)
+{
+    json_t *existing = NULL;
+    int code = CLIENT_OK;
+    JSON_IN_FOREACH (service, json_object_get(d->deployed, "services")) {
+        json_t *release = NULL;
+        if (code != CLIENT_OK || !d->is_several || !cli_deploy_is_orphan(d, service) ||
+            cli_fleet_field_is(service, "kind", "job")) {
+            continue;
+        }
+        code = existing == NULL ? cli_fleet_get(&d->work->client, CLI_VOLUMES, &existing) : code;
+        if (code == CLIENT_OK) {
+            code = cli_deploy_fetch_newest_release(d, service, &release);
+        }
+        for (size_t i = 0; i < d->count && code == CLIENT_OK; i++) {
+            code = consider_predecessor(d, &d->services[i], service,
+                                        json_object_get(release, "file"), existing);
+        }
+        json_decref(release);
+    }
+    json_decref(existing);
+    return code;
+}
+
+int cli_deploy_end_predecessors(const struct deploy_command *d,
+                                const struct deploy_service_definition *s)
+{
+    for (void *at = json_object_iter(s->predecessors); at != NULL;
+         at = json_object_iter_next(s->predecessors, at)) {
+        const char *name = json_object_iter_key(at);
+        const bool removes = cli_deploy_removes_first(d, name);
+        if (json_object_get(d->ended, name) != NULL) {
+            continue;
+        }
+        cli_fleet_print(&s->work, "%s %s first, because it uses the same volume",
+                        removes ? "removing" : "stopping", name);
+        if (removes) {
+            (void)cli_anonymous_warn_of_action(d->work, name, CLI_ANONYMOUS_REMOVE, 0);
+        }
+        CLIENT_TRY(cli_fleet_complete_action(&s->work, name, removes ? "" : "stop"));
+        (void)json_object_set(d->ended, name, json_true());
+    }
+    return CLIENT_OK;
+}
+
+/* Returns true if the service does not exist, or has no working release and has been stopped. */
+static bool stop_failed_successor(const struct deploy_service_definition *s)
+{
+    json_t *list = cli_fleet_try_get(&s->work.client, CLI_FLEET_SERVICES);
+    bool has_ended = list != NULL;
+    JSON_IN_FOREACH (service, json_object_get(list, "services")) {
+        if (cli_fleet_field_is(service, "name", s->name)) {
+            has_ended = (cli_fleet_field_is(service, "state", "failed") ||
+                         cli_fleet_field_is(service, "state", "stopped")) &&
+                        cli_fleet_complete_action(&s->work, s->name, "stop") == CLIENT_OK;
+        }
+    }
+    json_decref(list);
+    return has_ended;
+}
+
+void cli_deploy_resume_predecessors(const struct deploy_command *d,
+                                    const struct deploy_service_definition *s)
+{
+    const bool has_ended = s->predecessors != NULL && stop_failed_successor(s);
+    for (void *at = json_object_iter(s->predecessors); at != NULL;
+         at = json_object_iter_next(s->predecessors, at)) {
+        const char *name = json_object_iter_key(at);
+        if (!has_ended || cli_deploy_removes_first(d, name) ||
+            cli_fleet_complete_action(&s->work, name, "start") != CLIENT_OK) {
+            (void)client_fail(&s->work.client, CLIENT_OK,
+                              "warning: %s no longer runs; to undo the rename, deploy the earlier "
+                              "file with --remove-orphans",
+                              name);
+        }
+    }
 }

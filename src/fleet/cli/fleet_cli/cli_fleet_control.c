@@ -2,11 +2,13 @@
  * `drain`. Each command sends a request and waits until the cluster has carried it out. */
 #include "cli_common/cli_project.h"
 #include "cluster_cli/cluster_cli.h"
+#include "fleet_cli/cli_deploy.h"
 #include "fleet_cli/cli_volume.h"
 #include "fleet_cli/fleet_cli.h"
 #include "gateway_cli/gateway_cli.h"
 #include "json_in/json_in.h"
 
+#include <signal.h>
 #include <stdio.h>
 
 enum {
@@ -327,6 +329,22 @@ static int send_action_to_project(const struct cli_work *work, const json_t *ser
     json_decref(results);
     json_decref(answers);
     cli_watch_close(&watch);
+    return code;
+}
+
+int cli_fleet_complete_action(const struct cli_work *work, const char *name, const char *action)
+{
+    struct cli_work waiting = *work;
+    struct fleet_cli_options options = *fleet_options(work);
+    options.detach = false;
+    waiting.own = &options;
+    json_t *services = json_pack("[{ss}]", "name", name);
+    struct sigaction callers; /* the caller's message about an interruption applies again later */
+    (void)sigaction(SIGINT, NULL, &callers);
+    const int code = send_action_to_project(&waiting, services, action, false);
+    (void)sigaction(SIGINT, &callers, NULL);
+    (void)sigaction(SIGTERM, &callers, NULL);
+    json_decref(services);
     return code;
 }
 

@@ -3,9 +3,11 @@
  *
  *   load and validate -> dry run on a node -> run `prepare`, upload files and images -> seed new
  *   volumes -> create the releases */
+#include "cli_common/cli_project.h"
 #include "fleet_cli/cli_deploy.h"
 #include "gateway_cli/gateway_cli.h"
 #include "level/level.h"
+#include "manifest/manifest_project.h"
 #include "manifest/manifest_show.h"
 #include "upload/upload.h"
 #include "upload/upload_permissions.h"
@@ -30,7 +32,9 @@ static int validate_service_on_node(const struct deploy_command *d,
     struct http_reply reply = {.status = 0};
     struct err_note note = {{0}};
     json_t *answer = NULL;
-    const char *target = s->adopts ? "/v1/fleet/deploy?dry-run&adopt" : "/v1/fleet/deploy?dry-run";
+    char target[CLI_FLEET_PATH_MAX];
+    (void)snprintf(target, sizeof(target), "/v1/fleet/deploy?dry-run%s%s",
+                   s->adopts ? "&adopt" : "", s->predecessors != NULL ? "&stops-rival" : "");
     struct buf body;
     buf_init(&body, DEPLOY_FILE_MAX);
     int code = cli_deploy_dry_run_body(d, s, &body);
@@ -387,6 +391,11 @@ int cli_fleet_deploy_file(const struct cli_work *work, const char *path, bool on
     } else if (code == CLIENT_OK && only_jobs && !d->services->manifest.job.given) {
         code = cli_usage(work->call,
                          "%s defines a service, not a job; add \"job: {}\" to make it a job", path);
+    } else if (code == CLIENT_OK && only_jobs) {
+        char owner[MANIFEST_NAME_MAX + 1];
+        CHECK_OK(
+            bytes_to_cstr(manifest_base_project(&d->services->manifest), owner, sizeof(owner)));
+        code = cli_check_owner(work, fleet_options(work)->project, "job", path, owner);
     }
     if (code == CLIENT_OK) {
         code = deploy_loaded_file(d);

@@ -4,6 +4,7 @@
 #include "fleet/fleet_volume.h"
 #include "kept_volumes/kept_volumes.h"
 #include "log/log.h"
+#include "manifest/manifest_database.h"
 #include "manifest/manifest_project.h"
 #include "mem/mem.h"
 #include "process/process.h"
@@ -496,6 +497,29 @@ enum err supervised_volumes_fill_spec(const struct supervised_instance *it,
     return add_volumes_to_spec(it, texts, spec, note) == ERR_OK ? ERR_OK : ERR_INCOMPLETE;
 }
 
+/* The leader keeps rivals apart too. However, it may have an older version, and after the restore
+ * of a snapshot it does not know the instances that are still stopping. */
+static enum err check_no_rival_runs(const struct supervised_instance *it, struct err_note *note)
+{
+    if (it->memo.role != FLEET_SERVER || it->manifest.volumes.count == 0) {
+        return ERR_OK;
+    }
+    MAP_FOREACH (node, &it->supervisor->instances) {
+        const struct supervised_instance *other =
+            CONTAINER_OF(node, struct supervised_instance, by_key);
+        if (other->shim == NULL || other->lifecycle.process >= LIFECYCLE_ENDED ||
+            other->lifecycle.manifest == NULL || other->memo.role != FLEET_SERVER) {
+            continue;
+        }
+        const struct bytes volume = manifest_find_contested_volume(&it->manifest, &other->manifest);
+        if (volume.len > 0) {
+            return err_note_set(note, ERR_IN_USE, MANIFEST_AWAITS_RIVAL,
+                                BYTES_PRINT(other->manifest.name), BYTES_PRINT(volume));
+        }
+    }
+    return ERR_OK;
+}
+
 bool supervised_volumes_prepare(struct supervised_instance *it)
 {
     struct volume_spec_buffers *texts = mem_alloc(sizeof(*texts));
@@ -503,6 +527,9 @@ bool supervised_volumes_prepare(struct supervised_instance *it)
     struct err_note note = {{0}};
     enum err err = add_volumes_to_spec(it, texts, &spec, &note);
     mem_free(texts);
+    if (err == ERR_OK) {
+        err = check_no_rival_runs(it, &note);
+    }
     if (err != ERR_OK) {
         it->retry_at = supervised_loop_time(it) +
                        (err == ERR_INCOMPLETE ? CREATION_POLL : SUPERVISOR_RETRY_DELAY);

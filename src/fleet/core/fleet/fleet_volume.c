@@ -8,6 +8,7 @@
 #include "fleet/fleet_priv.h"
 #include "fleet/fleet_project.h"
 #include "level/level.h"
+#include "manifest/manifest_database.h"
 #include "manifest/manifest_project.h"
 
 #define TARGET_REMOVED                                                                             \
@@ -74,7 +75,8 @@ static enum err visit_release_volumes(void *context, const struct fleet_row *row
             walk->manifest.backup.skip,
             manifest_volume_at(&walk->manifest, i).is_read_only,
             walk->manifest.project,
-            walk->manifest.place.replica_group};
+            walk->manifest.place.replica_group,
+            &walk->manifest};
         TRY(walk->visit(walk->context, &user));
     }
     return ERR_OK;
@@ -98,6 +100,31 @@ enum err fleet_each_volume_user(struct table_txn *txn, fleet_volume_user_fn *vis
         fleet_each_row(txn, FLEET_SERVICE, BYTES_LITERAL(""), visit_service_volumes, &walk);
     arena_done(&walk.arena);
     return err;
+}
+
+struct rival_search {
+    const struct manifest *manifest;
+    bool must_run;
+    struct fleet_service_volume_claim *found;
+};
+
+static enum err stop_at_rival(void *context, const struct fleet_service_volume_claim *user)
+{
+    const struct rival_search *search = context;
+    if ((search->must_run ? user->is_running : user->is_wanted || user->is_paused) &&
+        bytes_eq(user->volume, manifest_find_contested_volume(search->manifest, user->manifest))) {
+        *search->found = *user;
+        return ERR_IN_USE;
+    }
+    return ERR_OK;
+}
+
+enum err fleet_find_rival(struct table_txn *txn, const struct manifest *manifest, bool must_run,
+                          struct fleet_service_volume_claim *ret_rival)
+{
+    struct rival_search search = {manifest, must_run, ret_rival};
+    return manifest_is_sole_writer(manifest) ? fleet_each_volume_user(txn, stop_at_rival, &search)
+                                             : ERR_OK;
 }
 
 struct volume_claimant_search {

@@ -102,6 +102,7 @@ struct fleet_service_volume_claim {
     bool is_read_only;
     struct bytes project;
     struct bytes replica_group;
+    const struct manifest *manifest; /* of the release; valid only during the visit */
 };
 
 typedef enum err fleet_volume_user_fn(void *context, const struct fleet_service_volume_claim *user);
@@ -109,5 +110,10 @@ typedef enum err fleet_volume_user_fn(void *context, const struct fleet_service_
  * Any result other than ERR_OK stops the iteration and is returned. */
 ERR_CHECKED enum err fleet_each_volume_user(struct table_txn *txn, fleet_volume_user_fn *visit,
                                             void *context);
+
+/* Finds the claim of a rival (manifest_database.h) of `manifest`: of one that may still run if
+ * `must_run`, and otherwise of one that is meant to run. Returns ERR_IN_USE if there is one. */
+ERR_CHECKED enum err fleet_find_rival(struct table_txn *txn, const struct manifest *manifest,
+                                      bool must_run, struct fleet_service_volume_claim *ret_rival);
 
 #endif

@@ -15,7 +15,7 @@ static struct bytes take_until(struct bytes *rest, uint8_t separator)
     return part;
 }
 
-static struct manifest_volume parse_volume(struct bytes text)
+struct manifest_volume manifest_parse_volume(struct bytes text)
 {
     struct manifest_volume volume = {.subpath = take_until(&text, ':')};
     volume.name = take_until(&volume.subpath, '/');
@@ -35,7 +35,7 @@ static bool has_mount_options(const struct manifest_volume *volume)
 
 struct manifest_volume manifest_volume_at(const struct manifest *manifest, uint32_t index)
 {
-    return parse_volume(manifest->volumes.at[index].name);
+    return manifest_parse_volume(manifest->volumes.at[index].name);
 }
 
 bool manifest_is_volume_repeated(const struct manifest *manifest, uint32_t index)
@@ -52,9 +52,10 @@ bool manifest_is_volume_repeated(const struct manifest *manifest, uint32_t index
 /* Returns the reason for which older nodes reject the first entry of an encoded list. */
 static const char *find_released_fault_of_first(struct reader *list)
 {
-    const struct manifest_volume volume = parse_volume(read_blob(list, reader_left(list)));
+    const struct manifest_volume volume = manifest_parse_volume(read_blob(list, reader_left(list)));
     for (struct reader rest = *list; reader_ok(&rest) && reader_left(&rest) > 0;) {
-        if (bytes_eq(parse_volume(read_blob(&rest, reader_left(&rest))).name, volume.name)) {
+        if (bytes_eq(manifest_parse_volume(read_blob(&rest, reader_left(&rest))).name,
+                     volume.name)) {
             return LISTED_TWICE;
         }
     }
@@ -95,19 +96,23 @@ static bool is_volume_named(const struct manifest *m, uint32_t index, struct byt
     return bytes_eq(volume, name) || bytes_eq(manifest_short_volume(m, volume), name);
 }
 
-/* True if the service writes to a volume that `shareable_volumes` does not list. */
+/* True if the entry `index` is writable, and `shareable_volumes` does not list its volume. */
+static bool is_unshareable(const struct manifest *m, uint32_t index)
+{
+    bool is_safe = manifest_volume_at(m, index).is_read_only;
+    for (uint32_t k = 0; k < m->shareable_volumes.count; k++) {
+        is_safe = is_safe || is_volume_named(m, index, m->shareable_volumes.at[k].name);
+    }
+    return !is_safe;
+}
+
 static bool writes_to_unshareable_volume(const struct manifest *m)
 {
-    for (uint32_t i = 0; i < m->volumes.count; i++) {
-        bool is_safe = manifest_volume_at(m, i).is_read_only;
-        for (uint32_t k = 0; k < m->shareable_volumes.count; k++) {
-            is_safe = is_safe || is_volume_named(m, i, m->shareable_volumes.at[k].name);
-        }
-        if (!is_safe) {
-            return true;
-        }
+    bool found = false;
+    for (uint32_t i = 0; i < m->volumes.count && !found; i++) {
+        found = is_unshareable(m, i);
     }
-    return false;
+    return found;
 }
 
 bool manifest_stops_first(const struct manifest *manifest)
@@ -126,6 +131,13 @@ bool manifest_is_sole_writer(const struct manifest *manifest)
     return writes_to_unshareable_volume(manifest) && manifest_stops_first(manifest) &&
            (manifest->sidecar_of.len == 0 || manifest->rollout.order != MANIFEST_START_FIRST) &&
            manifest->scale.max <= 1;
+}
+
+bool manifest_keeps_volume_to_itself(const struct manifest *manifest, uint32_t index)
+{
+    return !manifest->job.given && !manifest->backup.scratch && is_unshareable(manifest, index) &&
+           manifest_is_sole_writer(manifest) &&
+           !manifest_is_volume_staged(manifest, manifest_volume_at(manifest, index).name);
 }
 
 static bool is_normalized_path(struct bytes path)
@@ -150,7 +162,7 @@ static bool is_normalized_path(struct bytes path)
 
 const char *manifest_validate_volume(struct bytes text)
 {
-    const struct manifest_volume volume = parse_volume(text);
+    const struct manifest_volume volume = manifest_parse_volume(text);
     if (manifest_validate_name(volume.name) != NULL) {
         return "expected NAME or NAME:PATH, with a name of a-z, 0-9 and hyphens (directories of "
                "the host cannot be mounted)";

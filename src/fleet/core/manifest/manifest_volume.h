@@ -21,6 +21,7 @@ struct manifest_volume {
     bool skips_copy; /* an empty volume does not get the image's files */
 };
 
+struct manifest_volume manifest_parse_volume(struct bytes text);
 /* `index` must be below manifest->volumes.count. */
 struct manifest_volume manifest_volume_at(const struct manifest *manifest, uint32_t index);
 
@@ -38,6 +39,9 @@ bool manifest_is_volume_staged(const struct manifest *manifest, struct bytes nam
 bool manifest_stops_first(const struct manifest *manifest);
 /* True if only one instance of the service may use its volumes at a time. */
 bool manifest_is_sole_writer(const struct manifest *manifest);
+/* True if the service writes to the live data of the entry `index` of `volumes`, and allows no
+ * second instance there. */
+bool manifest_keeps_volume_to_itself(const struct manifest *manifest, uint32_t index);
 
 /* True if the service has one instance at most, which stops before its successor starts. */
 static inline bool manifest_is_single_instance(const struct manifest *manifest)

@@ -141,7 +141,7 @@ bool rollout_awaits_old_instance_exit(struct rollout_service_evaluation *eval,
             return true;
         }
     }
-    return false;
+    return rollout_awaits_rival_exit(eval, release->manifest);
 }
 
 static struct bytes describe_last_exit(struct rollout_service_evaluation *eval,

@@ -313,6 +313,10 @@ void rollout_restrict_to_volume_node(struct rollout_service_evaluation *eval,
 /* Ties the volumes of a new instance to its node for the rest of this plan. */
 void rollout_pin_volumes(struct rollout_service_evaluation *eval,
                          const struct rollout_instance *instance);
+/* True if a rival (manifest_database.h) may still run, or starts in this plan. Records that as the
+ * reason for waiting. */
+bool rollout_awaits_rival_exit(struct rollout_service_evaluation *eval,
+                               const struct manifest *manifest);
 /* Records, as the reason for waiting, that the instance's volumes are on a lost node. */
 void rollout_explain_lost_volumes(struct rollout_service_evaluation *eval,
                                   const struct rollout_instance *instance);

@@ -9,11 +9,18 @@
  * node was removed gets new volumes, provided that another member still has its data. */
 #include "rollout/rollout_priv.h"
 
+#include "manifest/manifest_database.h"
+
+enum {
+    RIVAL_POLL_MS = 5000 /* a rival that a rejected plan has placed ends without an event */
+};
+
 /* A volume of an instance that this plan starts. Its row may not exist yet. */
 struct rollout_planned_volume_location {
     struct rollout_planned_volume_location *next;
     struct bytes name;
     uint32_t node;
+    struct bytes manifest; /* the row of the instance's release */
 };
 
 bool rollout_has_volumes(const struct rollout_instance *instance)
@@ -250,11 +257,39 @@ void rollout_pin_volumes(struct rollout_service_evaluation *eval,
         if (!manifest_is_volume_staged(manifest, name)) {
             struct rollout_planned_volume_location *pin =
                 rollout_alloc(&round->round_arena, sizeof(*pin));
-            *pin = (struct rollout_planned_volume_location){round->pins, name, instance->row.node};
+            *pin = (struct rollout_planned_volume_location){round->pins, name, instance->row.node,
+                                                            instance->release->row.manifest};
             round->pins = pin;
         }
     }
     rollout_restrict_to_volume_node(eval, manifest);
+}
+
+bool rollout_awaits_rival_exit(struct rollout_service_evaluation *eval,
+                               const struct manifest *manifest)
+{
+    struct rollout_planning_round *round = eval->round;
+    struct fleet_service_volume_claim rival = {0};
+    const enum err err = fleet_find_rival(round->input->txn, manifest, true, &rival);
+    rollout_record_error(round, err_ignore(err, ERR_IN_USE));
+    for (const struct rollout_planned_volume_location *pin = round->pins;
+         pin != NULL && rival.volume.len == 0 && manifest_is_sole_writer(manifest);
+         pin = pin->next) {
+        struct manifest planned;
+        const char *reason = NULL;
+        if (rollout_record_error(
+                round, manifest_load(pin->manifest, &round->service_arena, &planned, &reason))) {
+            rival.volume = manifest_find_contested_volume(manifest, &planned);
+            rival.service = planned.name;
+        }
+    }
+    if (rival.volume.len > 0) {
+        rollout_set_wait_reason(eval, ROLLOUT_FORMAT(eval, MANIFEST_AWAITS_RIVAL,
+                                                     BYTES_PRINT(rival.service),
+                                                     BYTES_PRINT(rival.volume)));
+        rollout_is_due_else_schedule(eval, eval->now_ms + RIVAL_POLL_MS);
+    }
+    return rival.volume.len > 0;
 }
 
 void rollout_explain_lost_volumes(struct rollout_service_evaluation *eval,

@@ -3,12 +3,15 @@
  * reject or convert the files.
  *
  * Only a service with backup.verify is checked, which `flotilla add` and `flotilla import compose`
- * write. Older service files may rely on a server that converts its files. */
+ * write. Older service files may rely on a server that converts its files.
+ *
+ * Also rejects a second server for the files of a database, as after a rename. */
 #include "fleet_api/api_database_version_priv.h"
 
 #include "api/api_look.h"
 #include "artifact_sync/artifact_sync.h"
 #include "file/file.h"
+#include "fleet/fleet_volume.h"
 #include "image_config/image_database.h"
 #include "manifest/manifest_volume.h"
 
@@ -78,6 +81,30 @@ enum err api_database_find_change(struct table_txn *txn, struct bytes wanted_row
     arena_done(&arena);
     /* A stored release that does not load must not block its replacement. */
     return err == ERR_BAD_INPUT ? ERR_OK : err_ignore(err, ERR_NOT_FOUND);
+}
+
+enum err api_database_check_rivals(struct table_txn *txn, struct bytes row, bool is_dry_run,
+                                   struct err_note *note)
+{
+    struct fleet_service_volume_claim rival = {0};
+    struct manifest wanted;
+    struct arena arena;
+    const char *reason = NULL;
+    manifest_arena_init(&arena);
+    enum err err = manifest_load(row, &arena, &wanted, &reason);
+    if (err == ERR_OK) {
+        wanted.volume_group.given |= is_dry_run;
+        err = fleet_find_rival(txn, &wanted, false, &rival);
+    }
+    arena_done(&arena);
+    if (err != ERR_IN_USE) {
+        return err;
+    }
+    return err_note_set(note, ERR_CONFLICT,
+                        "%.*s runs the database in the volume %.*s, and a second server would "
+                        "corrupt it: run flotilla stop /%.*s first, or use another volume",
+                        BYTES_PRINT(rival.service), BYTES_PRINT(rival.volume),
+                        BYTES_PRINT(rival.service));
 }
 
 static struct image_database identify_image(const struct version_check *self, size_t index,

@@ -20,4 +20,9 @@ void api_database_check_version(const struct web_ask *request,
                                 const struct api_database_change *change,
                                 void (*proceed)(void *context), void *context);
 
+/* Returns ERR_CONFLICT with a note if a rival (manifest_database.h) of the release `row` is meant
+ * to run. A dry run lacks `volume_group`, so it gets the benefit of the doubt. */
+ERR_CHECKED enum err api_database_check_rivals(struct table_txn *txn, struct bytes row,
+                                               bool is_dry_run, struct err_note *note);
+
 #endif

@@ -283,6 +283,39 @@ static enum err find_sidecar_release(void *context, struct table_txn *txn)
     return ERR_OK;
 }
 
+struct rival_check {
+    const struct service_action *order;
+    struct err_note note;
+};
+
+static enum err check_rivals_of_action(void *context, struct table_txn *txn)
+{
+    struct rival_check *check = context;
+    const struct service_action *order = check->order;
+    struct fleet_row row;
+    if (order->verb == FLEET_ROLLBACK) {
+        TRY(fleet_find_rollback_target(txn, order->name, order->number, &row));
+    } else {
+        TRY(fleet_get_row(txn, FLEET_DEPLOYMENT, order->name, 0, &row));
+        TRY(fleet_get_row(txn, FLEET_RELEASE, order->name, row.deployment.stable, &row));
+    }
+    return api_database_check_rivals(txn, row.release.manifest, false, &check->note);
+}
+
+/* Both actions run a stored release, whose database may have got another server meanwhile. */
+static void start_or_roll_back(const struct web_ask *request, const struct service_action *order)
+{
+    struct rival_check check = {.order = order};
+    if (node_peek(request->frontend->web->edge, 0, check_rivals_of_action, &check) ==
+        ERR_CONFLICT) {
+        web_refuse(request->frontend, request->http, ERR_CONFLICT, "%s", check.note.text);
+    } else if (order->verb == FLEET_START) {
+        propose_service_action(request, order);
+    } else if (!api_fleet_guard_rollback(request, order->name, order->number)) {
+        begin_fleet_rollback(request, order);
+    }
+}
+
 void api_fleet_service_action(const struct web_ask *request, struct bytes name, struct bytes action)
 {
     const struct service_action_spec *found = NULL;
@@ -313,12 +346,12 @@ void api_fleet_service_action(const struct web_ask *request, struct bytes name, 
         web_refuse(request->frontend, request->http, ERR_BAD_INPUT,
                    "%.*s is a sidecar: scale the service in its \"sidecar_of\" instead",
                    BYTES_PRINT(name));
-    } else if (order.verb != FLEET_ROLLBACK) {
+    } else if (order.verb != FLEET_ROLLBACK && order.verb != FLEET_START) {
         propose_service_action(request, &order);
     } else if (!request->caught_up) {
-        web_catch_up(request); /* the rollback's target depends on the newest releases */
-    } else if (!api_fleet_guard_rollback(request, name, order.number)) {
-        begin_fleet_rollback(request, &order);
+        web_catch_up(request); /* the checks depend on the newest releases */
+    } else {
+        start_or_roll_back(request, &order);
     }
     buf_done(&arguments);
 }

@@ -1,5 +1,5 @@
 /* Implements POST deploy, which takes a service file; ?artifact=HASH, ?force, ?adopt, ?dry-run,
- * ?upgrade-database. */
+ * ?upgrade-database. With ?stops-rival, a dry run assumes that the database's old server stops. */
 #include "access/access_needs.h"
 #include "alert_rules/rule.h"
 #include "api/api_look.h"
@@ -36,6 +36,7 @@ enum {
 struct deploy_request {
     struct api_look job; /* must be the first member, because it begins with struct web_op */
     bool dry;
+    bool ignores_rivals;
     struct project_scope_options scope;
     bool is_parsed;
     struct bytes project; /* of the file, once it is parsed */
@@ -252,6 +253,9 @@ static enum err parse_and_validate_service_file(struct api_look *read_job, struc
     self->was_deployed = err == ERR_OK;
     read_registration_of_newest_release(self, txn);
     TRY(err_ignore(err, ERR_NOT_FOUND));
+    if (!self->ignores_rivals) {
+        TRY(api_database_check_rivals(txn, self->release.manifest, self->dry, &read_job->note));
+    }
     TRY(api_database_find_change(txn, self->release.manifest, &self->database));
     return secret_manager_pin_versions(txn, http->arena, &self->release, &read_job->note);
 }
@@ -536,6 +540,7 @@ static void start_deploy(const struct web_ask *request, unsigned attempt)
         }
     }
     self->dry = web_flag(request, "dry-run");
+    self->ignores_rivals = self->dry && web_flag(request, "stops-rival");
     self->scope.is_confined = web_is_confined_to_projects(request);
     self->scope.adopts = web_flag(request, "adopt") && !self->scope.is_confined;
     self->attempt = attempt;

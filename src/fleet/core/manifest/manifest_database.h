@@ -1,0 +1,16 @@
+/* Recognizes two services that are servers of the same database files (ADR 0192). Such services are
+ * called rivals, and must never run at the same time. */
+#ifndef MANIFEST_MANIFEST_DATABASE_H
+#define MANIFEST_MANIFEST_DATABASE_H
+
+#include "manifest/manifest.h"
+
+/* The format of a reason for waiting. Its arguments are the rival and the volume. */
+#define MANIFEST_AWAITS_RIVAL                                                                      \
+    "waiting for %.*s to stop, because it runs the database in the volume %.*s"
+
+/* Returns the volume whose database both services would open, or an empty slice. The result is
+ * borrowed from `a`. Two releases of one service are not rivals. */
+struct bytes manifest_find_contested_volume(const struct manifest *a, const struct manifest *b);
+
+#endif
