@@ -304,6 +304,12 @@ void node_propose_cancel(struct node_edge *edge, struct node_proposal *proposal)
     }
 }
 
+void node_deliver_changes(struct node_edge *edge, const struct node_snapshot *snapshot)
+{
+    (void)edge;
+    (void)snapshot;
+}
+
 enum err node_read(struct node_edge *edge, const struct node_call *call,
                    enum node_consistency consistency, struct node_reading *reading)
 {

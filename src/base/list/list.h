@@ -2,9 +2,14 @@
  * allocates.
  *
  * The head of an empty list points to itself. A link that is not in a list also points to itself,
- * so list_remove may be called twice, and list_linked() can test for membership. */
+ * so list_remove may be called twice, and list_linked() can test for membership.
+ *
+ * A link must be zeroed, initialized or removed before it is inserted; any other insertion fails a
+ * CHECK. So do not copy an initialized link, and do not abandon a head whose links are reused. */
 #ifndef LIST_LIST_H
 #define LIST_LIST_H
+
+#include "check/check.h"
 
 #include <stdbool.h>
 #include <stddef.h>
@@ -46,8 +51,16 @@ static inline bool list_linked(const struct list *link)
     return link->next != link;
 }
 
+/* True if the link is in no list. Unlike list_linked, this function accepts a zeroed link. */
+static inline bool list_is_idle(const struct list *link)
+{
+    return link->next == link || link->next == NULL;
+}
+
 static inline void list_insert_before(struct list *link, struct list *where)
 {
+    CHECK(list_is_idle(link));
+    CHECK(where->prev->next == where); /* fails if a link was reset while it was in this list */
     link->prev = where->prev;
     link->next = where;
     where->prev->next = link;

@@ -12,6 +12,12 @@ enum {
     MAP_BUCKETS_MIN = 8
 };
 
+/* The last node of a bucket points to itself, so only a node outside all maps has no `next`. */
+static struct map_node *next_in_bucket(const struct map_node *node)
+{
+    return node->next != node ? node->next : NULL;
+}
+
 static size_t buckets_for(size_t expected)
 {
     CHECK(expected <= SIZE_MAX / 2 / sizeof(struct map_node *));
@@ -50,7 +56,7 @@ struct map_node *map_find(const struct map *map, uint64_t hash, map_eq_fn *eq, c
     if (map->count == 0) {
         return NULL;
     }
-    for (struct map_node *node = *bucket_of(map, hash); node != NULL; node = node->next) {
+    for (struct map_node *node = *bucket_of(map, hash); node != NULL; node = next_in_bucket(node)) {
         if (node->hash == hash && eq(node, key)) {
             return node;
         }
@@ -61,7 +67,7 @@ struct map_node *map_find(const struct map *map, uint64_t hash, map_eq_fn *eq, c
 static void link_node(struct map *map, struct map_node *node)
 {
     struct map_node **bucket = bucket_of(map, node->hash);
-    node->next = *bucket;
+    node->next = *bucket != NULL ? *bucket : node;
     *bucket = node;
 }
 
@@ -72,7 +78,7 @@ static void grow(struct map *map)
     for (size_t i = 0; i < map->bucket_count; i++) {
         struct map_node *node = map->buckets[i];
         while (node != NULL) {
-            struct map_node *next = node->next;
+            struct map_node *next = next_in_bucket(node);
             link_node(&grown, node);
             node = next;
         }
@@ -84,9 +90,13 @@ static void grow(struct map *map)
 
 void map_insert(struct map *map, struct map_node *node, uint64_t hash)
 {
-    CHECK(node != NULL);
+    CHECK(node != NULL && node->next == NULL);
     if (map->count == map->bucket_count) {
         grow(map);
+    }
+    /* The node may have been zeroed while it was in this map. */
+    for (struct map_node *at = *bucket_of(map, hash); at != NULL; at = next_in_bucket(at)) {
+        CHECK(at != node);
     }
     node->hash = hash;
     link_node(map, node);
@@ -97,18 +107,20 @@ void map_remove(struct map *map, struct map_node *node)
 {
     CHECK(map->count > 0);
     struct map_node **at = bucket_of(map, node->hash);
-    while (*at != NULL && *at != node) {
-        at = &(*at)->next;
+    struct map_node *before = NULL;
+    while (*at != node) {
+        CHECK(*at != NULL && *at != before);
+        before = *at;
+        at = &before->next;
     }
-    CHECK(*at == node);
-    *at = node->next;
+    *at = node->next != node ? node->next : before;
     node->next = NULL;
     map->count--;
 }
 
 struct map_node *map_next(const struct map *map, const struct map_node *after)
 {
-    if (after != NULL && after->next != NULL) {
+    if (after != NULL && next_in_bucket(after) != NULL) {
         return after->next;
     }
     size_t i = after == NULL ? 0 : (after->hash & (map->bucket_count - 1)) + 1;

@@ -36,7 +36,8 @@ void map_done(struct map *map);
 /* Returns the node with this key, or NULL. If several nodes have the key, returns the one inserted
  * last, but that order is lost when the table grows. */
 struct map_node *map_find(const struct map *map, uint64_t hash, map_eq_fn *eq, const void *key);
-/* Inserts `node`, which must not be in a map already. Does not check for duplicate keys. */
+/* Inserts `node`, which must be zeroed or removed; any other node fails a CHECK. Does not check for
+ * duplicate keys. */
 void map_insert(struct map *map, struct map_node *node, uint64_t hash);
 /* Removes `node`, which must be in this map. */
 void map_remove(struct map *map, struct map_node *node);

@@ -1,17 +1,23 @@
 /* Pools: objects of one size, recycled through a free list.
  *
- * Place: base. A free object's first bytes are the link to the next free one. */
+ * Place: base. A free object's first bytes are the link to the next free one. Its second word is
+ * a mark, so that only a suspected double release has to search the list. */
 #include "mem/mem.h"
 
 #include "check/check.h"
 #include "mem/mem_priv.h"
+
+struct __attribute__((may_alias)) free_object {
+    struct free_object *next;
+    const struct pool *mark;
+};
 
 void pool_init(struct pool *pool, size_t object_size, size_t live_max, size_t cached_max)
 {
     CHECK(object_size > 0);
     CHECK(live_max > 0);
     *pool = (struct pool){
-        .object_size = object_size < sizeof(void *) ? sizeof(void *) : object_size,
+        .object_size = max_u64(object_size, sizeof(struct free_object)),
         .live_max = live_max,
         .cached_max = cached_max,
     };
@@ -24,14 +30,16 @@ void *pool_get(struct pool *pool)
         return NULL;
     }
     pool->live++;
-    void *object = pool->free_list;
+    struct free_object *object = pool->free_list;
     if (object == NULL) {
-        return mem_resize(NULL, pool->object_size);
+        object = mem_resize(NULL, pool->object_size);
+    } else {
+        CHECK(pool->cached > 0);
+        pool->cached--;
+        pool->free_list = object->next;
+        MEM_ALLOW(object, pool->object_size);
     }
-    CHECK(pool->cached > 0);
-    pool->cached--;
-    memcpy(&pool->free_list, object, sizeof(void *));
-    MEM_ALLOW(object, pool->object_size);
+    object->mark = NULL;
     return object;
 }
 
@@ -42,12 +50,18 @@ void pool_put(struct pool *pool, void *object)
     }
     CHECK(pool->live > 0);
     pool->live--;
+    struct free_object *freed = object;
+    if (freed->mark == pool) {
+        for (const struct free_object *at = pool->free_list; at != NULL; at = at->next) {
+            CHECK(at != freed);
+        }
+    }
     if (pool->cached >= pool->cached_max) {
         mem_free(object);
         return;
     }
-    memcpy(object, &pool->free_list, sizeof(void *));
-    MEM_FORBID((char *)object + sizeof(void *), pool->object_size - sizeof(void *));
+    *freed = (struct free_object){pool->free_list, pool};
+    MEM_FORBID(freed + 1, pool->object_size - sizeof(*freed));
     pool->free_list = object;
     pool->cached++;
 }

@@ -112,7 +112,7 @@ static bool send_message(void *self, uint32_t to, struct bytes bytes)
         world->coverage->messages_lost++;
         return world->hosts[to].store != NULL;
     }
-    struct message *message = mem_resize(NULL, sizeof(*message) + bytes.len);
+    struct message *message = mem_alloc(sizeof(*message) + bytes.len);
     message->at = world->now + rnd_range(&world->rnd, CLK_US(50), link->delay_max);
     message->len = bytes.len;
     memcpy(message->data, bytes.data, bytes.len);

@@ -1,6 +1,7 @@
 /* Tests of base/list. */
 #include "list/list.h"
 
+#include "death.h"
 #include "test.h"
 
 struct item {
@@ -65,7 +66,7 @@ static void the_safe_loop_allows_removal_of_the_current_item(void **state)
     (void)state;
     struct list head;
     list_init(&head);
-    struct item items[10];
+    struct item items[10] = {0};
     for (int i = 0; i < 10; i++) {
         items[i].value = i;
         list_push_back(&head, &items[i].link);
@@ -122,9 +123,28 @@ static void entry_loops_visit_each_object_in_order(void **state)
     }
 }
 
+static void insert_twice(void *is_reset)
+{
+    struct list head;
+    struct list link = {0};
+    list_init(&head);
+    list_push_back(&head, &link);
+    if (is_reset != NULL) {
+        list_init(&link);
+    }
+    list_push_back(&head, &link);
+}
+
+static void a_second_insertion_aborts(void **state)
+{
+    assert_aborts(insert_twice, NULL, "list_is_idle");
+    assert_aborts(insert_twice, (void *)state, "where->prev->next");
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
+        cmocka_unit_test(a_second_insertion_aborts),
         cmocka_unit_test(pushed_items_come_in_order_of_their_end),
         cmocka_unit_test(an_item_goes_before_the_one_named),
         cmocka_unit_test(removing_twice_is_harmless),

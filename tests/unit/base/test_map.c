@@ -114,6 +114,23 @@ static void remove_a_stranger(void *argument)
     map_remove(map, &stranger.node);
 }
 
+static void insert_twice(void *is_zeroed)
+{
+    struct map maps[2] = {{0}};
+    struct map_node node = {0};
+    map_insert(&maps[0], &node, 1);
+    if (is_zeroed != NULL) {
+        node = (struct map_node){0};
+    }
+    map_insert(&maps[is_zeroed == NULL], &node, 1);
+}
+
+static void a_second_insertion_aborts(void **state)
+{
+    assert_aborts(insert_twice, NULL, "node->next == NULL");
+    assert_aborts(insert_twice, (void *)state, "at != node");
+}
+
 static void removing_what_is_not_in_the_map_aborts(void **state)
 {
     (void)state;
@@ -122,7 +139,7 @@ static void removing_what_is_not_in_the_map_aborts(void **state)
     assert_aborts(remove_a_stranger, &map, "count > 0");
     struct item item = {.key = 1};
     map_insert(&map, &item.node, 1);
-    assert_aborts(remove_a_stranger, &map, "*at == node");
+    assert_aborts(remove_a_stranger, &map, "*at != NULL");
     map_done(&map);
 }
 
@@ -220,6 +237,7 @@ static void sequential_integers_spread_over_buckets(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
+        cmocka_unit_test(a_second_insertion_aborts),
         cmocka_unit_test(the_map_agrees_with_a_naive_model),
         cmocka_unit_test(colliding_hashes_are_told_apart_by_key),
         cmocka_unit_test(a_zeroed_map_is_an_empty_map),

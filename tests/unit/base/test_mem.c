@@ -319,9 +319,26 @@ static void a_sparse_allocation_has_no_pages_and_spares_its_neighbours(void **st
     mem_free(neighbour);
 }
 
+static void release_twice(void *pool)
+{
+    void *object = pool_get(pool);
+    (void)pool_get(pool);
+    pool_put(pool, object);
+    pool_put(pool, object);
+}
+
+static void a_second_release_to_a_pool_aborts(void **state)
+{
+    (void)state;
+    struct pool pool;
+    pool_init(&pool, 32, 2, 2);
+    assert_aborts(release_twice, &pool, "at != freed");
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
+        cmocka_unit_test(a_second_release_to_a_pool_aborts),
         cmocka_unit_test(allocations_are_zeroed),
         cmocka_unit_test(aligned_allocations_are_aligned_and_zeroed),
         cmocka_unit_test(a_sparse_allocation_has_no_pages_and_spares_its_neighbours),

@@ -78,6 +78,7 @@ static enum err scan_for_changes(void *context, struct table_txn *txn)
 static void on_scan_timer(struct loop_timer *timer)
 {
     struct changes *c = CONTAINER_OF(timer, struct changes, timer);
+    node_deliver_changes(c->controller.edge, NULL); /* only the feed names the authors */
     c->is_scan_scheduled = false;
     c->visited_count = 0;
     changes_record_pending_key_writes(c);

@@ -9,9 +9,9 @@
  * Ordering guarantees (docs/architecture.md, "Ordering of the change feed"):
  *   1. Results of proposals and changes of tables reach an edge in index order.
  *   2. An edge's ring is filled up to index M before a snapshot that shows M can be opened, and
- *      node_read drains the ring to M before it calls back. So a change callback comes before
- *      any read that shows the change, a proposal's result comes before or with it, and a read
- *      that follows a write's result sees that write. This gives FIFO order per connection.
+ *      a read that follows a change or a result shows it. The edge drains the ring at the end of a
+ *      loop iteration, before it completes consistent reads. A stale read runs no callback but its
+ *      own, so it can show a change before the change's callback; see node_deliver_changes.
  *   3. An edge whose ring overflows gets NODE_EVENT_LAGGED. The frontend then closes the
  *      connections that depend on the feed, and the clients resynchronise as their protocol
  *      defines. The apply thread never waits for an edge.
@@ -389,6 +389,15 @@ typedef enum err node_peek_fn(void *context, struct table_txn *txn);
 ERR_CHECKED enum err node_peek(struct node_edge *edge, raft_group_id group, node_peek_fn *fn,
                                void *context);
 
+/* Runs the pending callbacks of watches, proposals and NODE_EVENT_LAGGED now. Call it before a
+ * response combines the tables with state that a watch maintains. Any component's callback may run,
+ * so call it first in a request, a timer or a deferred call, before relying on any state.
+ *
+ * With NULL, it delivers everything that this node has applied, but does nothing inside a read.
+ * With the snapshot of the running node_reading.done, it delivers exactly what that snapshot shows,
+ * but does nothing inside a nested read. It also does nothing inside a callback of the feed. */
+void node_deliver_changes(struct node_edge *edge, const struct node_snapshot *snapshot);
+
 struct node_held;
 
 /* Keeps a snapshot valid after its callback returns, for a response that takes several loop
@@ -513,7 +522,7 @@ uint64_t node_restore_bytes(const struct node *node, enum node_restore_stage sta
 /* A persistent subscription to the changes of one table: for one key, for a prefix, or for all keys
  * (an empty prefix). */
 struct node_watch {
-    /* Called on the edge thread once per change, in index order, before any read shows the change.
+    /* Called on the edge thread once per change, in index order, and never by a stale read.
      * The callback may remove the watch. If a data group's whole state is replaced or leaves this
      * node, every watch on the group is notified of a change to everything under the empty key. */
     void (*changed)(struct node_watch *watch, const struct apply_change *change);

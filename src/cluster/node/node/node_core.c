@@ -28,7 +28,6 @@ void node_core_to_edge(struct node *node, uint32_t edge, struct edge_msg *msg)
 {
     CHECK(edge < node->edge_count);
     struct edge_out *out = &node->core.outs[edge];
-    list_init(&msg->link);
     if (!list_empty(&out->waiting) || inbox_push(&node->edges[edge].from_core, msg) != ERR_OK) {
         list_push_back(&out->waiting, &msg->link); /* as many as an edge has asked for, at most */
     }
@@ -132,7 +131,6 @@ static bool env_send(void *self, raft_node_id to, struct bytes frame)
 
 static void submit(struct node *node, struct apply_work *work)
 {
-    list_init(&work->link);
     if (!list_empty(&node->core.works) || !node_apply_submit(node, work)) {
         /* bounded by the engine's unapplied limit */
         list_push_back(&node->core.works, &work->link);

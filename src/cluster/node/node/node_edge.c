@@ -121,8 +121,8 @@ static void free_batch(struct node_edge *edge, struct batch *batch)
     mem_free(batch);
 }
 
-/* Tells all batches up to a transaction that the store shows. A callback may come back here (a
- * stale read): then the outer call goes on with what it has begun, and the inner one only reads. */
+/* Tells all batches up to a transaction that the store shows. If a callback comes back here
+ * (node_deliver_changes), the inner call delivers nothing. */
 void node_edge_tell(struct node_edge *edge, uint64_t upto)
 {
     take_batches(edge);

@@ -92,7 +92,21 @@ static enum err take_snapshot(struct node_edge *edge, struct edge_view *view, ra
     return ERR_OK;
 }
 
-static void serve(struct node_edge *edge, struct node_reading *reading)
+/* Delivers the changes that the view shows. Returns false if a callback has canceled the read. */
+static bool deliver_before_read(struct node_edge *edge, const struct edge_view *view,
+                                struct node_reading *reading)
+{
+    struct list served;
+    list_init(&served);
+    list_push_back(&served, &reading->link);
+    node_edge_tell(edge, store_read_number(view->reader));
+    return list_pop_front(&served) != NULL;
+}
+
+/* A stale read runs inside its caller, whose state no other callback may change. A consistent read
+ * is completed by the loop, with no caller below it. */
+static void serve(struct node_edge *edge, struct node_reading *reading,
+                  enum node_consistency consistency)
 {
     if (edge->view_depth == EDGE_READERS) {
         reading->done(reading, ERR_FULL, NULL);
@@ -106,13 +120,7 @@ static void serve(struct node_edge *edge, struct node_reading *reading)
         return;
     }
     edge->view_depth++;
-    /* Changes before the read that shows them. What is told may close connections and cancel this
-     * very read: then it is not in the list any more. */
-    struct list served;
-    list_init(&served);
-    list_push_back(&served, &reading->link);
-    node_edge_tell(edge, store_read_number(view->reader));
-    if (list_pop_front(&served) != NULL) {
+    if (consistency == NODE_STALE || deliver_before_read(edge, view, reading)) {
         fill_contact(edge, &snapshot);
         reading->done(reading, ERR_OK, &snapshot);
     }
@@ -122,11 +130,11 @@ static void serve(struct node_edge *edge, struct node_reading *reading)
 enum err node_read(struct node_edge *edge, const struct node_call *call,
                    enum node_consistency consistency, struct node_reading *reading)
 {
-    CHECK(reading->done != NULL);
+    CHECK(reading->done != NULL && list_is_idle(&reading->link));
     list_init(&reading->link);
     reading->group = node_group_of(call);
     if (consistency == NODE_STALE) {
-        serve(edge, reading);
+        serve(edge, reading, NODE_STALE);
         return ERR_OK;
     }
     reading->deadline =
@@ -139,6 +147,20 @@ void node_read_cancel(struct node_edge *edge, struct node_reading *reading)
 {
     (void)edge;
     list_remove(&reading->link);
+}
+
+void node_deliver_changes(struct node_edge *edge, const struct node_snapshot *snapshot)
+{
+    struct edge_view *view = &edge->views[0];
+    if (edge->resting || edge->view_depth != (snapshot != NULL ? 1 : 0) ||
+        atomic_load_explicit(&edge->backlog, memory_order_relaxed) == 0) {
+        return;
+    }
+    if (snapshot == NULL && open_view(view, META_GROUP) != ERR_OK) {
+        close_view(view); /* the caller's read reports the error */
+        return;
+    }
+    node_edge_tell(edge, store_read_number(view->reader));
 }
 
 struct peeking {
@@ -266,7 +288,7 @@ static void serve_rounds(struct node_edge *edge)
         free_round(edge, round);
         struct list *read = NULL;
         while ((read = list_pop_front(&reads)) != NULL) {
-            serve(edge, CONTAINER_OF(read, struct node_reading, link));
+            serve(edge, CONTAINER_OF(read, struct node_reading, link), NODE_CONSISTENT);
         }
         /* callbacks may have changed the list: look again */
         after = edge->read_rounds.entries.next;

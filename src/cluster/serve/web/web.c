@@ -103,6 +103,8 @@ void web_dispatch(struct web_frontend *door, struct http_request *request)
 static void on_request(struct http_request *request)
 {
     struct web *web = CONTAINER_OF(request->server, struct web, server);
+    /* Caches must show a write that another thread has acknowledged to this client. */
+    node_deliver_changes(web->edge, NULL);
     request->path = without_slashes(request->path);
     struct web_frontend *door = door_of(web, request->path);
     if (door == NULL) {

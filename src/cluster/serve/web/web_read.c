@@ -295,6 +295,7 @@ static void on_look(struct node_reading *reading, enum err err,
 {
     struct look *look = CONTAINER_OF(reading, struct look, reading);
     raft_group_id group = first_of(look)->group;
+    node_deliver_changes(look->web->edge, snapshot); /* for newest_shown */
     while (!list_empty(&look->now) && first_of(look)->group == group) {
         struct web_read *read = first_of(look);
         list_remove(&read->due_link);

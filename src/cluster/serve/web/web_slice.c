@@ -84,7 +84,6 @@ enum err web_slice_start(struct web *web, struct web_slice *slice,
         return ERR_STOPPING;
     }
     slice->web = web;
-    list_init(&slice->link);
     list_push_back(&web->slices, &slice->link);
     enum err err = run_slice_until_time_is_up(slice, snapshot);
     if (err == ERR_INCOMPLETE) {

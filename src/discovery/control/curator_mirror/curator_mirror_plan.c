@@ -81,7 +81,7 @@ static enum err mark_znode_synced(struct mirror_plan_builder *p, struct bytes pa
     if (settled == NULL || copy == NULL) {
         return ERR_FULL;
     }
-    settled->path = bytes_of(copy, path.len);
+    *settled = (struct synced_znode){.path = bytes_of(copy, path.len)};
     map_insert(&p->synced, &settled->by_path, hash_bytes(SEED, path));
     return ERR_OK;
 }

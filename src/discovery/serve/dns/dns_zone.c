@@ -567,6 +567,7 @@ static void on_zone_snapshot(struct node_reading *reading, enum err err,
 {
     struct zone_snapshot_read *read = CONTAINER_OF(reading, struct zone_snapshot_read, reading);
     struct dns_zone_cache *zone = read->zone;
+    node_deliver_changes(zone->edge, snapshot);
     zone->snapshot = err == ERR_OK ? snapshot : NULL;
     if (zone->snapshot != NULL && zone->missed_changes) {
         dns_lru_clear(&zone->sets);

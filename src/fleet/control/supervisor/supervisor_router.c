@@ -357,7 +357,7 @@ static void compute_plan(struct supervisor_network *network, bool must_send)
     struct buf ports;
     buf_init(&plan, NETPLAN_BYTES_MAX);
     buf_init(&ports, SIZE_MAX);
-    network->is_stale = false; /* reading the tables may deliver further changes */
+    network->is_stale = false;
     const enum err err = supervisor_build_network_plan(network->supervisor, &plan, &ports);
     const clk_ns ended = loop_clock();
     network->plan_at = ended + (err == ERR_OK       ? (ended - began) * PLANNING_PAUSE

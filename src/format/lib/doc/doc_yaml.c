@@ -128,7 +128,7 @@ static enum err set_anchor(struct yaml_tree_builder *builder, const yaml_char_t 
         if (anchor == NULL || copy == NULL) {
             return ERR_TOO_LARGE;
         }
-        anchor->name = bytes_of(copy, name.len);
+        *anchor = (struct yaml_anchor){.name = bytes_of(copy, name.len)};
         map_insert(&builder->anchors, &anchor->link, hash_bytes((struct hash_seed){0}, name));
     }
     anchor->node = node;

@@ -60,6 +60,7 @@ enum err traffic_plan_add(struct traffic_plan *plan, const struct traffic_planne
     }
     *copy = *row;
     copy->next = NULL;
+    copy->by_key = (struct map_node){0};
     copy->key.data = key;
     copy->fields.data = fields;
     map_insert(&plan->rows, &copy->by_key, hash_of(row->table, row->key));

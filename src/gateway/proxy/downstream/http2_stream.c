@@ -117,12 +117,12 @@ static bool merge_send_buffer(struct gw_out *last, struct gw_out *out)
 static void queue_send_buffer(void *owner, struct gw_out *out)
 {
     struct gw_http2_stream *stream = owner;
+    CHECK(out->next == NULL && out != stream->last);
     stream->unsent += out->pieces.total;
     gw_client_schedule_io(stream->http2->client);
     if (merge_send_buffer(stream->last, out)) {
         return;
     }
-    out->next = NULL;
     if (stream->last != NULL) {
         stream->last->next = out;
     } else {
@@ -135,6 +135,7 @@ static void drop_first_buffer(struct gw_http2_stream *stream)
 {
     struct gw_out *out = stream->first;
     stream->first = out->next;
+    out->next = NULL;
     stream->last = stream->first != NULL ? stream->last : NULL;
     stream->piece = 0;
     stream->offset = 0;

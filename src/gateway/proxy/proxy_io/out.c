@@ -23,6 +23,8 @@ struct gw_out *gw_out_get(struct gateway_edge *edge, size_t cap)
     if (out == NULL) {
         return NULL;
     }
+    list_init(&out->req.link);
+    out->next = NULL;
     out->edge = edge;
     out->owner = NULL;
     out->chunk = NULL;

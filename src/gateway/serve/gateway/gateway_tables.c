@@ -392,6 +392,7 @@ static enum err read_due(void *mount, struct table_txn *txn)
 
 void gateway_tables_read_now(struct gateway_mount *mount)
 {
+    node_deliver_changes(mount->edge, NULL);
     if (node_peek(mount->edge, CATALOG_GROUP, read_due, mount) != ERR_OK) {
         gateway_tables_read_all(mount); /* that read reports the error if it persists */
     }

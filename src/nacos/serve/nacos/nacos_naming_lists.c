@@ -278,7 +278,6 @@ struct nacos_list *nacos_list_read(struct nacos_call *call, const struct nacos_t
     enum err err = ERR_NO_SPACE;
     if (list != NULL) {
         record_read(list);
-        /* Opening the snapshot delivers the changes that it contains. */
         err = node_peek(call->nacos->web.edge, CATALOG_GROUP, render_if_stale, list);
     }
     if (err == ERR_NO_SPACE) {

@@ -100,7 +100,7 @@ void conn_send(struct conn *conn, struct tcp_send_req *req, struct iovec *iov, i
         tcp_send(&conn->tcp, req, iov, count, on_sent);
         return;
     }
-    CHECK(on_sent != NULL && count > 0 && count <= TCP_IOV_MAX);
+    CHECK(on_sent != NULL && count > 0 && count <= TCP_IOV_MAX && list_is_idle(&req->link));
     *req = (struct tcp_send_req){.iov = iov, .iov_count = count, .on_sent = on_sent};
     for (int i = 0; i < count; i++) {
         req->left += iov[i].iov_len;

@@ -42,6 +42,7 @@ struct tcp_chunk *chunk_take(struct chunk_pool *pool)
     struct tcp_chunk *chunk = pool->free_list;
     CHECK(chunk != NULL); /* at most half are kept, at most one is being read into */
     pool->free_list = chunk->next;
+    chunk->next = chunk; /* marks the chunk as taken */
     return chunk;
 }
 
@@ -67,6 +68,7 @@ void chunk_return(struct loop *loop, struct tcp_chunk *chunk)
         loop->chunks.heap_bytes -= chunk->len;
         mem_free(chunk);
     } else {
+        CHECK(chunk->next == chunk);
         /* Last in, first out: the warm ones are used again. */
         chunk->next = loop->chunks.free_list;
         loop->chunks.free_list = chunk;

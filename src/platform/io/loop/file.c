@@ -20,7 +20,6 @@ void file_start(struct loop *loop, struct file_op *op)
     op->loop = loop;
     op->done = 0;
     op->os_errno = 0;
-    list_init(&op->link);
     loop->active++;
     loop_count_early(loop);
     loop->ops->file_start(op);

@@ -376,16 +376,10 @@ void loop_timer_cancel(struct loop *loop, struct loop_timer *timer)
     heap_remove(&loop->timers, &timer->node);
 }
 
-/* A zeroed link counts as unlinked: request structs need no init call. */
-static bool link_is_idle(const struct list *link)
-{
-    return link->next == NULL || !list_linked(link);
-}
-
 void loop_defer(struct loop *loop, struct loop_call *call, void (*run)(struct loop_call *call))
 {
     CHECK(run != NULL);
-    if (link_is_idle(&call->link)) {
+    if (list_is_idle(&call->link)) {
         call->run = run;
         list_push_back(&loop->deferred, &call->link);
     }
@@ -393,7 +387,7 @@ void loop_defer(struct loop *loop, struct loop_call *call, void (*run)(struct lo
 
 void loop_call_cancel(struct loop_call *call)
 {
-    if (!link_is_idle(&call->link)) {
+    if (!list_is_idle(&call->link)) {
         list_remove(&call->link);
     }
 }
@@ -402,14 +396,13 @@ void loop_hook_add(struct loop *loop, struct loop_hook *hook,
                    void (*on_turn_end)(struct loop_hook *hook))
 {
     CHECK(on_turn_end != NULL);
-    CHECK(link_is_idle(&hook->link));
     hook->on_turn_end = on_turn_end;
     list_push_back(&loop->hooks, &hook->link);
 }
 
 void loop_hook_remove(struct loop_hook *hook)
 {
-    if (!link_is_idle(&hook->link)) {
+    if (!list_is_idle(&hook->link)) {
         list_remove(&hook->link);
     }
 }

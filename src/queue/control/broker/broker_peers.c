@@ -263,7 +263,7 @@ static void flush_batch(struct broker *broker, struct broker_peer_thread *peer)
     struct bytes batch = buf_bytes(&peer->batch);
     if (batch.len > 0 && (peer->backlog_bytes > 0 || !try_send_batch(broker, peer, batch))) {
         struct queued_batch *queued = mem_resize(NULL, sizeof(*queued) + batch.len);
-        queued->len = batch.len;
+        *queued = (struct queued_batch){.len = batch.len};
         memcpy(queued->data, batch.data, batch.len);
         list_push_back(&peer->backlog, &queued->link);
         peer->backlog_bytes += batch.len;
@@ -278,7 +278,7 @@ static void send_batch_in_parts(struct broker *broker, struct broker_peer_thread
     for (size_t offset = 0; offset < record.len; offset += PART_BYTES) {
         size_t len = record.len - offset < PART_BYTES ? record.len - offset : PART_BYTES;
         struct queued_batch *queued = mem_resize(NULL, sizeof(*queued) + PART_HEAD + len);
-        queued->len = PART_HEAD + len;
+        *queued = (struct queued_batch){.len = PART_HEAD + len};
         queued->data[0] = RECORD_PART;
         put_u32(queued->data + 1, (uint32_t)offset);
         put_u32(queued->data + 5, (uint32_t)record.len);

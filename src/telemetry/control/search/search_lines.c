@@ -83,6 +83,7 @@ static struct ranked_line *ranked_line_copy(const struct ranked_line *from)
     struct ranked_line *best = mem_resize(NULL, sizeof(*best) + ranked_line_data_bytes(from));
     uint8_t *at = (uint8_t *)(best + 1);
     *best = *from;
+    best->by_entry.next = NULL;
     best->labels = copy_and_advance(&at, from->labels);
     best->line.stream = ranked_line_stream_labels_differ(from)
                             ? copy_and_advance(&at, from->line.stream)
@@ -363,6 +364,7 @@ static bool is_duplicate_line(struct same_timestamp_lines *tied,
     }
     if (tied->known < list->count) {
         tied->known = list->count;
+        last->by_entry.next = last->by_batch.next = NULL; /* the maps of earlier merges are gone */
         if (last->merges) {
             map_insert(&tied->entries, &last->by_entry, last->by_entry.hash);
         }

@@ -58,8 +58,7 @@ enum err series_texts_add(struct series_text_set *set, struct series_query_entry
     if (node == NULL) {
         return ERR_FULL;
     }
-    node->index = (uint32_t)set->map.count;
-    node->len = (uint32_t)entry.text.len;
+    *node = (struct text_node){.index = (uint32_t)set->map.count, .len = (uint32_t)entry.text.len};
     bytes_copy(node->text, entry.text);
     entry.text.data = node->text;
     TRY(buf_append(&set->entries, bytes_of(&entry, sizeof(entry))));

@@ -230,7 +230,7 @@ static void tell_at(const struct telling *telling, struct bytes at, uint8_t kind
     if (path == NULL) {
         return;
     }
-    struct list keep; /* the path must outlive its last watch until the loop has ended */
+    struct list keep = {0}; /* the path must outlive its last watch until the loop has ended */
     list_push_back(&path->watches, &keep);
     for (struct list *link = path->watches.next; link != &keep;) {
         struct watch *watch = CONTAINER_OF(link, struct watch, of_path);

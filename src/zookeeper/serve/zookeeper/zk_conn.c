@@ -189,6 +189,8 @@ static void on_snapshot(struct node_reading *reading, enum err err,
 {
     struct feed *feed = CONTAINER_OF(reading, struct feed, reading);
     if (err == ERR_OK) {
+        /* A client gets a watch event before any response that shows the change. */
+        node_deliver_changes(feed->conn->edge->node, snapshot);
         feed->step = take_frames(feed, snapshot);
     } else {
         zk_conn_starve(feed->conn);

@@ -52,6 +52,7 @@ static void on_recheck(struct node_reading *reading, enum err err,
 {
     struct zk_edge *edge = CONTAINER_OF(reading, struct look, reading)->edge;
     uint64_t fresh = 0;
+    node_deliver_changes(edge->node, snapshot); /* a closed session gets its response first */
     if (err == ERR_OK && setting_u64(snapshot->txn, SETTING_ZOOKEEPER_FRESH, &fresh) == ERR_OK &&
         zk_discovery_roots_read(snapshot->txn, &edge->roots) == ERR_OK) {
         edge->checked = true;

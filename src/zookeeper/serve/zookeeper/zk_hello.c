@@ -235,6 +235,7 @@ static void on_snapshot(struct node_reading *reading, enum err err,
 {
     struct zk_conn *conn = CONTAINER_OF(reading, struct welcome, reading)->conn;
     uint64_t zxid = 0;
+    node_deliver_changes(conn->edge->node, snapshot); /* the session may have ended or moved */
     if (err == ERR_FULL) {
         zk_conn_starve(conn);
     } else if (err != ERR_OK || zk_snapshot_zxid(conn->edge, snapshot, &zxid) != ERR_OK) {

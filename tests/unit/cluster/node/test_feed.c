@@ -31,7 +31,6 @@ struct client {
     uint32_t rounds;
     _Atomic uint32_t lagged;
     uint64_t result; /* index of the last result */
-    bool cancels;    /* the change cancels the read */
     sem_t done;
 };
 
@@ -41,9 +40,6 @@ static void on_change(struct node_watch *watch, const struct apply_change *chang
     CHECK(change->index > client->changed);
     client->changed = change->index;
     client->changes++;
-    if (client->cancels) {
-        node_read_cancel(client->edge, &client->reading);
-    }
 }
 
 static void on_event(struct node_listener *listener, enum node_event event)
@@ -146,49 +142,73 @@ static void changes_come_before_results_and_reads(void **state)
     test_cluster_done(&cluster);
 }
 
-/* ---- a read that is cancelled by what must be told before it
- * ----------------------------------- */
+/* ---- changes that are pending during a read -------------------------------------------------- */
 
-static void on_read_after_cancel(struct node_reading *reading, enum err err,
-                                 const struct node_snapshot *snapshot)
+static enum err find_key(void *context, struct table_txn *txn)
 {
-    struct client *client = CONTAINER_OF(reading, struct client, reading);
-    (void)err;
-    (void)snapshot;
-    client->reads++;
+    struct kv_record record;
+    node_deliver_changes(context, NULL); /* has no effect inside a read */
+    return kv_get(txn, BYTES_LITERAL("key"), &record);
 }
 
-/* Waits, on the edge's thread, until the store shows the write, and reads then: the change is told
- * from inside of the read. */
-static void read_until_told(void *self)
+/* Keeps the edge from its loop until the store shows the write. */
+static void peek_until_written(struct client *client)
 {
-    struct client *client = self;
-    struct node_call who = {.principal = BYTES_LITERAL("test")};
-    client->cancels = true;
-    client->reading.done = on_read_after_cancel;
-    for (int tries = 0; tries < 20000 && client->changes == 0; tries++) {
-        client->reads = 0;
-        CHECK(node_read(client->edge, &who, NODE_STALE, &client->reading) == ERR_OK);
+    (void)sem_post(&client->done);
+    for (int tries = 0; node_peek(client->edge, 0, find_key, client->edge) != ERR_OK; tries++) {
+        CHECK(tries < 20000);
         (void)usleep(1000);
     }
-    CHECK(client->changes == 1);
-    CHECK(client->reads == 0);
+    CHECK(client->changes == 0);
 }
 
-static void a_read_that_is_cancelled_while_changes_are_told_does_not_call_back(void **state)
+static void peek_then_deliver(void *self)
 {
-    (void)state;
+    struct client *client = self;
+    peek_until_written(client);
+    node_deliver_changes(client->edge, NULL);
+    CHECK(client->changes == 1);
+}
+
+static void deliver_snapshot(struct node_reading *reading, enum err err,
+                             const struct node_snapshot *snapshot)
+{
+    struct client *client = CONTAINER_OF(reading, struct client, reading);
+    CHECK(client->changes == 0);
+    node_deliver_changes(client->edge, snapshot);
+    on_read(reading, err, snapshot);
+}
+
+static void peek_then_read(void *self)
+{
+    struct client *client = self;
+    peek_until_written(client);
+    client->reading.done = deliver_snapshot;
+    CHECK_OK(node_read(client->edge, &(struct node_call){0}, NODE_STALE, &client->reading));
+}
+
+static void write_during(void (*read_on_edge)(void *client))
+{
     struct test_cluster cluster;
     test_cluster_init(&cluster, 1);
     cluster.edge_count = 2;
     test_cluster_start_all(&cluster);
     struct client reader = {.edge = node_edge_at(cluster.nodes[0], 1)};
+    (void)sem_init(&reader.done, 0, 0);
     run_on(cluster.nodes[0], 1, begin, &reader);
-    assert_int_equal(node_edge_post(reader.edge, read_until_told, &reader), ERR_OK);
+    assert_int_equal(node_edge_post(reader.edge, read_on_edge, &reader), ERR_OK);
+    (void)sem_wait(&reader.done);
     assert_int_equal(test_put(cluster.nodes[0], "key", "1", NULL), ERR_OK);
     run_on(cluster.nodes[0], 1, end, &reader);
     assert_int_equal(reader.changes, 1);
     test_cluster_done(&cluster);
+}
+
+static void a_stale_read_runs_no_watch_unless_its_caller_delivers(void **state)
+{
+    (void)state;
+    write_during(peek_then_deliver);
+    write_during(peek_then_read);
 }
 
 /* ---- who is told of what --------------------------------------------------------------------- */
@@ -439,7 +459,7 @@ int main(void)
     test_skip_without_backend();
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(changes_come_before_results_and_reads),
-        cmocka_unit_test(a_read_that_is_cancelled_while_changes_are_told_does_not_call_back),
+        cmocka_unit_test(a_stale_read_runs_no_watch_unless_its_caller_delivers),
         cmocka_unit_test(a_change_is_told_once_to_the_watches_of_its_key_and_of_its_prefixes),
         cmocka_unit_test(an_edge_that_does_not_take_its_changes_is_told_that_it_lagged),
         cmocka_unit_test(changes_that_did_not_fit_into_the_inbox_are_told_later),

@@ -86,6 +86,12 @@ static void show(struct node_reading *reading)
     reading->done(reading, ERR_OK, &snapshot);
 }
 
+void node_deliver_changes(struct node_edge *edge, const struct node_snapshot *snapshot)
+{
+    (void)edge;
+    (void)snapshot;
+}
+
 enum err node_read(struct node_edge *edge, const struct node_call *call,
                    enum node_consistency consistency, struct node_reading *reading)
 {

@@ -15,7 +15,7 @@ static void beyond_the_limit_some_wait_and_the_rest_is_refused(void **state)
 {
     (void)state;
     struct bulkhead bulkhead;
-    struct bulkhead_wait waits[7];
+    struct bulkhead_wait waits[7] = {0};
     bulkhead_init(&bulkhead);
     for (size_t i = 0; i < 7; i++) {
         assert_int_equal(bulkhead_enter(&bulkhead, &small, true, &waits[i]),
@@ -34,8 +34,8 @@ static void nobody_overtakes_those_who_wait(void **state)
 {
     (void)state;
     struct bulkhead bulkhead;
-    struct bulkhead_wait first;
-    struct bulkhead_wait second;
+    struct bulkhead_wait first = {0};
+    struct bulkhead_wait second = {0};
     bulkhead_init(&bulkhead);
     assert_int_equal(bulkhead_enter(&bulkhead, &small, false, &first), BULKHEAD_WAIT);
     assert_int_equal(bulkhead_enter(&bulkhead, &small, true, &second), BULKHEAD_WAIT);

@@ -433,7 +433,7 @@ static void isolated_news_does_not_start_polling(void **state)
 {
     (void)state;
     struct loop *loop = test_loop();
-    struct loop_inbox inbox;
+    struct loop_inbox inbox = {0};
     inbox_init(&inbox, loop, 4, pop_one);
     inbox_wake_soon(&inbox);
     loop_turn(loop, CLK_NEVER);
@@ -449,7 +449,7 @@ static void news_that_may_wait_is_polled_and_never_lost(void **state)
 {
     (void)state;
     struct loop *loop = test_loop();
-    struct loop_inbox inbox;
+    struct loop_inbox inbox = {0};
     inbox_init(&inbox, loop, 4, pop_one);
     pops_left = 0;
     for (int round = 0; round < 8; round++) {
@@ -485,7 +485,7 @@ static void polling_loop_is_not_woken(void **state)
 {
     (void)state;
     struct loop *loop = test_loop();
-    struct loop_inbox inbox;
+    struct loop_inbox inbox = {0};
     inbox_init(&inbox, loop, 4, pop_one);
     start_polling(loop, &inbox);
     pthread_t thread;
@@ -501,7 +501,7 @@ static void items_left_in_an_inbox_are_offered_again(void **state)
 {
     (void)state;
     struct loop *loop = test_loop();
-    struct loop_inbox inbox;
+    struct loop_inbox inbox = {0};
     int item = 0;
     inbox_init(&inbox, loop, 4, pop_one);
     pops_left = 4;

@@ -145,7 +145,7 @@ static void what_is_too_much_for_the_cache_is_found_each_time(void **state)
     for (size_t i = 0; i < sizeof(deep); i++) {
         deep[i] = i % 2 == 0 ? 'a' : '.';
     }
-    struct subject_entry entries[41];
+    struct subject_entry entries[41] = {0};
     struct subject_tree *tree = subject_tree_new(SEED);
     subject_tree_enable_cache(tree);
     for (size_t i = 0; i < 41; i++) {

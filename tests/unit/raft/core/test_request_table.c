@@ -21,7 +21,7 @@ static void a_response_needs_the_id_and_the_sender_and_counts_once(void **state)
 {
     (void)state;
     struct request_table table;
-    struct pending_request entry;
+    struct pending_request entry = {0};
     start_process(&table, 1);
     const uint64_t id = request_table_add(&table, &entry, 2);
     assert_null(request_table_take(&table, 3, id));
@@ -39,7 +39,7 @@ static void any_node_may_respond_to_a_request_to_all(void **state)
 {
     (void)state;
     struct request_table table;
-    struct pending_request entry;
+    struct pending_request entry = {0};
     start_process(&table, 1);
     const uint64_t id = request_table_add(&table, &entry, REQUEST_PEER_ANY);
     assert_ptr_equal(request_table_find(&table, 2, id), &entry);
@@ -63,7 +63,8 @@ static void no_id_of_an_earlier_process_matches(void **state)
     for (size_t i = 0; i < MANY; i++) {
         assert_null(request_table_find(&after, 2, old[i].id));
         assert_ptr_equal(request_table_find(&after, 2, fresh[i].id), &fresh[i]);
-        assert_null(fresh[i].by_id.next); /* alone in its bucket, so a lookup is one step */
+        /* The request is alone in its bucket, so a lookup is one step. */
+        assert_ptr_equal(fresh[i].by_id.next, &fresh[i].by_id);
     }
     assert_int_equal(request_table_count(&after), MANY);
     request_table_clear(&before);
@@ -76,11 +77,12 @@ static void a_counter_that_wraps_keeps_the_prefix_and_skips_zero(void **state)
 {
     (void)state;
     struct request_table table;
-    struct pending_request entry;
+    struct pending_request entry = {0};
     start_process(&table, 1);
     table.counter = (UINT64_C(1) << REQUEST_PREFIX_SHIFT) - 1;
     assert_int_equal(request_table_add(&table, &entry, 2),
                      (uint64_t)PREFIX << REQUEST_PREFIX_SHIFT);
+    request_table_remove(&table, &entry);
     request_table_clear(&table);
 
     struct rnd rnd;
@@ -95,7 +97,7 @@ static void removing_an_absent_request_does_nothing(void **state)
 {
     (void)state;
     struct request_table table;
-    struct pending_request entry;
+    struct pending_request entry = {0};
     struct pending_request never_added = {0};
     start_process(&table, 1);
     const uint64_t id = request_table_add(&table, &entry, 2);
