@@ -1,6 +1,8 @@
 /* The simulator of the fleet: the invariants. */
 #include "world.h"
 
+#include <stdio.h>
+
 enum {
     FAILURES_SHOWN = 5,
     CONCLUSIVE_MS = 5000,
@@ -80,6 +82,12 @@ void check_plan(struct fleet_simulation *w)
     for (const struct sim_service *app = w->apps; app < w->apps + w->app_count; app++) {
         check_availability(w, app);
     }
+    PROCS_FOREACH (w, p) {
+        const clk_ms cut_ms = host_of(w, p)->cut_ms;
+        if (p->row.created_index == w->index && cut_ms != 0 && cut_ms < w->led_ms) {
+            report_violation(w, "%.*s-%u is on a node that the leader never reached", NAMED(p));
+        }
+    }
 }
 
 /* ---- instances ------------------------------------------------------------------------------- */
@@ -99,7 +107,10 @@ void check_node_capacity(struct fleet_simulation *w, const struct sim_instance *
             same += is_kin && p->row.release == placed->row.release;
         }
         running += is_kin && is_desired(p);
-        tries += is_kin && p->row.run == placed->row.run && p->row.task == placed->row.task;
+        const bool was_erased = !p->has_row && p->has_started && p->app == placed->app &&
+                                p->row.created_index > p->app->run_index;
+        tries += (is_kin || was_erased) && p->row.run == placed->row.run &&
+                 p->row.task == placed->row.task;
     }
     if (mib > host_of(w, placed)->mib || (spec->per_node > 0 && same > spec->per_node)) {
         report_violation(w, "%.*s-%u is one too many on n%u", NAMED(placed), placed->row.node);
@@ -345,6 +356,21 @@ static void check_task_results(struct fleet_simulation *w, const struct sim_serv
     }
 }
 
+/* An attempt that its node never claimed does not fail a run that other nodes can take. */
+static void check_blamed_attempt(struct fleet_simulation *w, const struct sim_service *app,
+                                 const struct fleet_row *row)
+{
+    PROCS_FOREACH (w, p) {
+        char blame[64];
+        (void)snprintf(blame, sizeof(blame), "-%u on n%u was lost", p->number, p->row.node);
+        if (p->app == app && p->has_row && p->reported.state == FLEET_FETCHING &&
+            !p->spec->is_on_each_node &&
+            memmem(row->run.reason.data, row->run.reason.len, blame, strlen(blame)) != NULL) {
+            report_violation(w, "%.*s-%u never started, and fails its run", NAMED(p));
+        }
+    }
+}
+
 void check_run(struct fleet_simulation *w, struct sim_service *app, const struct fleet_row *row)
 {
     const struct fleet_job_run *run = &row->run;
@@ -364,6 +390,10 @@ void check_run(struct fleet_simulation *w, struct sim_service *app, const struct
     app->last_run = row->number > app->last_run ? row->number : app->last_run;
     if (run->state == FLEET_RUN_DONE) {
         check_task_results(w, app, row);
+    } else if (run->state == FLEET_RUN_RUNNING) {
+        app->run_index = w->index - 1;
+    } else if (run->state == FLEET_RUN_FAILED) {
+        check_blamed_attempt(w, app, row);
     }
 }
 

@@ -77,6 +77,7 @@ static void describe_job(struct fleet_simulation *w, struct release_spec *spec, 
     MUST(buf_printf(to, "job.parallel=%u;job.retries=%u;job.timeout=20s;", spec->parallel,
                     spec->retries));
     if (with_probability(w, 30) && spec->volumes == 0) {
+        spec->is_on_each_node = true;
         MUST(buf_printf(to, "job.each_node=true;"));
     } else {
         MUST(buf_printf(to, "job.count=%u;", random_between(w, 1, TASKS)));

@@ -68,6 +68,15 @@ static enum release_flaw flaw_of(const struct fleet_simulation *w, const struct 
     return p->spec->flaw;
 }
 
+static void run_process(struct fleet_simulation *w, struct sim_instance *p)
+{
+    check_start(w, p);
+    p->is_claiming = false;
+    p->has_started = true;
+    set_instance_state(w, p, FLEET_STARTING,
+                       random_between(w, 5, p->row.role == FLEET_SERVER ? 1500 : 8000));
+}
+
 static void start_process(struct fleet_simulation *w, struct sim_instance *p)
 {
     if (flaw_of(w, p) == FLAW_UNUSABLE) {
@@ -75,10 +84,12 @@ static void start_process(struct fleet_simulation *w, struct sim_instance *p)
     } else if ((needs_lease(p) && !p->has_lease) ||
                (flaw_of(w, p) == FLAW_HANG && p->row.role == FLEET_TASK)) {
         set_instance_state(w, p, FLEET_FETCHING, NEVER);
+    } else if (p->row.role != FLEET_SERVER) {
+        set_instance_state(w, p, FLEET_STARTING, NEVER);
+        p->runs = false;
+        p->is_claiming = true;
     } else {
-        check_start(w, p);
-        set_instance_state(w, p, FLEET_STARTING,
-                           random_between(w, 5, p->row.role == FLEET_SERVER ? 1500 : 8000));
+        run_process(w, p);
     }
 }
 
@@ -211,6 +222,9 @@ static void sync_instance_with_row(struct fleet_simulation *w, struct sim_instan
     }
     if (p->is.state == FLEET_FETCHING && (!p->is_known || (needs_lease(p) && !p->has_lease))) {
         p->next_ms = w->now_ms + random_delay(w);
+    }
+    if (p->is_claiming && p->reported.state == FLEET_STARTING) {
+        run_process(w, p);
     }
     p->is_known = true;
     p->has_lease = true;

@@ -236,6 +236,7 @@ void change_leader(struct fleet_simulation *w)
     w->is_planning = false;
     trace(w, "another leader, %" PRIu64 " ms ahead", w->ahead_ms);
     mark_dirty(w, NULL);
+    w->evaluate_ms = w->now_ms; /* as in the deployer: no node has been silent for any time yet */
 }
 
 clk_ms unreachable_ms(const struct fleet_simulation *w, const struct sim_node *host)

@@ -89,6 +89,7 @@ struct release_spec {
     uint32_t per_node;
     uint32_t parallel;
     uint32_t retries;
+    bool is_on_each_node;
     clk_ms lease_ms;
 };
 
@@ -113,6 +114,7 @@ struct sim_service {
     uint32_t stormy_runs;
     uint64_t scheduled_minute;
     uint32_t date_steps;          /* each of them may make one more run in the same minute */
+    uint64_t run_index;           /* the log index before the latest run began */
     clk_ms move_failed_ms[HOSTS]; /* the leader's time of the last failed move to each; 0: none */
 };
 
@@ -128,6 +130,8 @@ struct sim_instance {
     /* The node's: */
     bool is_known;
     bool has_lease;
+    bool is_claiming; /* it runs once, and starts when its node sees its committed report */
+    bool has_started;
     struct fleet_instance_report is;
     bool runs;
     bool is_written_off; /* it has no lease, and its node was lost */

@@ -216,7 +216,7 @@ static enum err evaluate_service(void *context, const struct fleet_row *row)
         .service = row->service,
     };
     arena_reset(&p->round.service_arena);
-    if (!p->is_full && load_service_rows(&eval)) {
+    if (!p->is_full && !rollout_awaits_first_contact(&eval) && load_service_rows(&eval)) {
         struct fleet_rollout_state was = eval.deployment;
         /* Handle the job schedule first, so that a new release does not hide a run that was due
          * before the release. */

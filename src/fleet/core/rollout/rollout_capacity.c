@@ -10,6 +10,8 @@ enum {
     SILENT_MS = 1000,
     UNREACHABLE_MIN_MS = 2000,
     OFFERS_AWAITED_MS = 1000,
+    FIRST_CONTACT_MS = 500, /* how long a new leader waits for a message from every node */
+    FIRST_CONTACT_POLL_MS = 20,
     /* retry interval while no node has capacity; other services may free some */
     CAPACITY_RETRY_MS = 1000,
     AVOIDED_MS = 30 * 60000, /* how long a node is avoided after an instance has failed on it */
@@ -41,8 +43,7 @@ void rollout_load_node_states(struct rollout_planning_round *round)
         rollout_record_error(round, err == ERR_NOT_FOUND ? ERR_OK : err);
         /* The node has not been reachable since this leader's election, as with a previous leader
          * that has died. */
-        bool was_never_reached =
-            member->silent_ms > 0 && input->led_ms + member->silent_ms >= input->now_ms;
+        bool was_never_reached = input->led_ms + member->silent_ms >= input->now_ms;
         round->machines[i] = (struct rollout_node_state){
             .id = member->id,
             .name = member->name,
@@ -51,10 +52,23 @@ void rollout_load_node_states(struct rollout_planning_round *round)
             .is_lost = rollout_member_is_lost(member, input->lost_ms),
             .is_unreachable = rollout_member_silence_ms(member) >= quiet_ms || was_never_reached,
             .is_silent = rollout_member_silence_ms(member) >= SILENT_MS,
+            .was_never_reached = was_never_reached,
             .is_draining = member->leaving || row.node.draining,
             .steady_ms = member->steady_ms,
         };
     }
+}
+
+bool rollout_awaits_first_contact(struct rollout_service_evaluation *eval)
+{
+    const struct rollout_planning_round *round = eval->round;
+    for (size_t i = 0; i < round->machine_count; i++) {
+        if (round->machines[i].was_never_reached &&
+            rollout_member_silence_ms(&round->input->members[i]) < FIRST_CONTACT_MS) {
+            return !rollout_is_due_else_schedule(eval, eval->now_ms + FIRST_CONTACT_POLL_MS);
+        }
+    }
+    return false;
 }
 
 bool rollout_awaits_node_offers(struct rollout_service_evaluation *eval,

@@ -31,6 +31,17 @@ bool rollout_is_lost(const struct rollout_instance *instance)
     return instance->machine == NULL || instance->machine->is_lost;
 }
 
+bool rollout_is_unclaimed(const struct rollout_instance *instance)
+{
+    /* A sidecar reports FLEET_FETCHING again while it waits for its primary. */
+    return instance->report.state == FLEET_FETCHING && !rollout_is_sidecar(instance->release);
+}
+
+bool rollout_is_withdrawn(const struct rollout_instance *instance)
+{
+    return instance->old_desired == FLEET_GONE && rollout_is_unclaimed(instance);
+}
+
 bool rollout_is_alive(const struct rollout_instance *instance)
 {
     return instance->row.desired != FLEET_GONE && !rollout_has_ended(instance) &&
@@ -268,7 +279,9 @@ static void clean_up_instance(struct rollout_service_evaluation *eval,
         rollout_is_failed_move(eval, instance)) {
         return;
     }
-    if (rollout_has_ended(instance)) {
+    if (is_awaited && rollout_is_release_command(instance) && !rollout_has_ended(instance)) {
+        instance->is_dropped = rollout_is_withdrawn(instance);
+    } else if (rollout_has_ended(instance)) {
         /* The newest release keeps its command, so that a user sees the output of a fast
          * rollout. */
         const bool is_shown =

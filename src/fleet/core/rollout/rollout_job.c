@@ -2,7 +2,7 @@
  *
  * Each attempt at a task is an instance. An attempt that is lost with its node counts as failed: it
  * may have done its work or may still be running, and only `retries` allows the work to be done
- * twice. */
+ * twice. An attempt that its node never claimed is withdrawn instead, and does not count. */
 #include "rollout/rollout_priv.h"
 
 #include "cron/cron.h"
@@ -10,6 +10,7 @@
 enum {
     RETRY_FIRST_MS = 1000, /* delay before a task's first retry; doubles with each attempt */
     RETRY_LONGEST_MS = 60000,
+    UNREACHED_POLL_MS = 500,
     /* If the wall clock steps back by more than this, the schedule follows the clock. After a
      * smaller step the schedule waits, so that no scheduled run happens twice. */
     SET_BACK_MS = 5 * 60000,
@@ -34,6 +35,7 @@ struct job_run_progress {
     clk_ms progress_ms;
     bool is_prepared;
     bool is_full;
+    bool is_withdrawing; /* the next evaluation shows whether a lost attempt counts */
 };
 
 static bool has_run_ended(const struct rollout_job_run *run)
@@ -134,6 +136,11 @@ static void collect_task_attempts(struct job_run_progress *r)
         }
         if (!rollout_has_ended(instance) && rollout_is_lost(instance)) {
             rollout_set_desired(eval, instance, FLEET_GONE);
+        }
+        if (instance->row.desired == FLEET_GONE && rollout_is_unclaimed(instance) &&
+            !r->release->manifest->job.each_node) {
+            instance->is_dropped = rollout_is_withdrawn(instance);
+            r->is_withdrawing = true;
         }
         struct job_task_attempts *task = &r->tasks[instance->row.task];
         task->last = task->tries++ == 0 ? instance : task->last;
@@ -269,6 +276,9 @@ static void advance_tasks(struct job_run_progress *r)
     const struct job_task_attempts *first_failed = NULL;
     uint32_t failed = 0;
     collect_task_attempts(r);
+    if (r->is_withdrawing) {
+        return;
+    }
     for (uint32_t i = 0; i < r->run->row.tasks; i++) {
         const struct job_task_attempts *task = &r->tasks[i];
         if (task->last != NULL && rollout_is_alive(task->last)) {
@@ -292,13 +302,27 @@ static void advance_tasks(struct job_run_progress *r)
 
 /* ---- runs ------------------------------------------------------------------------------------ */
 
+/* A job with `each_node` leaves lost nodes out. A new leader does not know how long a node has been
+ * down, so such a job waits until that node responds or is lost. */
+static bool awaits_unreached_node(struct rollout_service_evaluation *eval)
+{
+    for (size_t i = 0; eval->stable->manifest->job.each_node && i < eval->round->machine_count;
+         i++) {
+        if (eval->round->machines[i].was_never_reached && !eval->round->machines[i].is_lost) {
+            return !rollout_is_due_else_schedule(eval, eval->now_ms + UNREACHED_POLL_MS);
+        }
+    }
+    return false;
+}
+
 /* Starts a waiting run. If a new release is still in its gate test, the run keeps waiting: a user
  * that deploys a job and then runs it expects the new release. */
 static void begin_run(struct rollout_service_evaluation *eval, struct rollout_job_run *run)
 {
     const struct rollout_planning_round *round = eval->round;
     if (eval->candidate != NULL ||
-        (eval->stable != NULL && rollout_awaits_node_offers(eval, eval->stable))) {
+        (eval->stable != NULL &&
+         (rollout_awaits_node_offers(eval, eval->stable) || awaits_unreached_node(eval)))) {
         return;
     }
     if (eval->stable == NULL) {

@@ -36,6 +36,7 @@ struct rollout_node_state {
      * ready */
     bool is_unreachable;
     bool is_silent; /* the node has missed heartbeats, and may be about to become unreachable */
+    bool was_never_reached; /* no message has come from the node since this leader was elected */
     bool is_draining;
     clk_ms steady_ms;
     /* instances on this node for which rollout_is_starting_replacement is true; valid once the
@@ -201,6 +202,11 @@ struct rollout_release *rollout_find_release(struct rollout_service_evaluation *
 
 bool rollout_has_ended(const struct rollout_instance *instance);
 bool rollout_is_lost(const struct rollout_instance *instance);
+/* For an instance that runs once: true if its node has not recorded that it will start it. */
+bool rollout_is_unclaimed(const struct rollout_instance *instance);
+/* For an instance that runs once: true if it has never started and never will. A node starts such
+ * an instance only if one snapshot shows both its claim and a row that is not FLEET_GONE. */
+bool rollout_is_withdrawn(const struct rollout_instance *instance);
 /* True if the instance is wanted and has neither ended nor been lost. */
 bool rollout_is_alive(const struct rollout_instance *instance);
 bool rollout_is_ready(const struct rollout_instance *instance);
@@ -254,6 +260,8 @@ struct bytes rollout_ineligibility_reason(const struct rollout_node_state *machi
  * counting from PLACE_NOW. */
 uint32_t rollout_usage_scopes_of_instance(const struct fleet_instance *instance, uint32_t state,
                                           uint32_t stable);
+/* True while a new leader cannot yet tell the nodes that are down from the healthy ones. */
+bool rollout_awaits_first_contact(struct rollout_service_evaluation *eval);
 /* True if placement should wait briefly for reachable nodes that have not announced their capacity
  * yet. */
 bool rollout_awaits_node_offers(struct rollout_service_evaluation *eval,

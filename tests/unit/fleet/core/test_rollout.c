@@ -917,6 +917,64 @@ static void a_run_on_each_node_names_the_nodes_that_it_has_missed(void **state)
     assert_run(2, FLEET_RUN_DONE, "1 of 1 tasks succeeded; the job did not run on n1");
 }
 
+/* Elects a leader after an outage, from which n1 does not return. */
+static void elect_without_n1(void)
+{
+    s.w->time_ms += 11 * MINUTES;
+    s.led_ms = s.cut_ms[0] = s.w->time_ms;
+}
+
+static void a_new_leader_gives_an_overdue_run_to_nodes_that_respond(void **state)
+{
+    (void)state;
+    deploy("job.count=3;job.schedule=*/10 * * * *", 1000);
+    elect_without_n1();
+    advance_time(1000);
+    assert_run(1, FLEET_RUN_DONE, "3 of 3 tasks succeeded");
+}
+
+static void a_new_leader_leaves_a_dead_node_out_of_a_run_on_each_node(void **state)
+{
+    (void)state;
+    deploy("job.each_node=true;job.schedule=*/10 * * * *", 1000);
+    elect_without_n1();
+    advance_time(MINUTES);
+    assert_run(1, FLEET_RUN_DONE, "2 of 2 tasks succeeded; the job did not run on n1");
+}
+
+static void a_new_leader_waits_for_a_healthy_node_to_respond(void **state)
+{
+    (void)state;
+    elect_without_n1();
+    s.w->time_ms += 1;
+    deploy("scale.min=3", 100);
+    s.cut_ms[0] = 0;
+    advance_time(1000);
+    assert_serving(1, 1, 1, 1);
+}
+
+static void a_task_that_its_node_never_started_runs_elsewhere(void **state)
+{
+    (void)state;
+    deploy("job.count=3", 1000);
+    s.cut_ms[0] = s.w->time_ms;
+    apply_operation(FLEET_RUN_JOB, 0);
+    advance_time(MINUTES);
+    assert_run(1, FLEET_RUN_DONE, "3 of 3 tasks succeeded");
+    assert_int_equal(read_deployment().last_instance, 4);
+}
+
+static void a_release_command_that_its_node_never_started_runs_elsewhere(void **state)
+{
+    (void)state;
+    s.cut_ms[0] = s.w->time_ms;
+    deploy("release=pass", 0);
+    assert_int_equal(read_row(SHOP, FLEET_INSTANCE, 1).instance.node, 1);
+    advance_time(LOST_MS);
+    advance_time(MINUTES);
+    assert_int_equal(phase_of(1), FLEET_STABLE);
+}
+
 static void a_schedule_does_not_pile_up(void **state)
 {
     (void)state;
@@ -1043,6 +1101,11 @@ int main(void)
         STORY(tasks_are_fanned_out_and_tried_again),
         STORY(tasks_avoid_a_node_that_has_just_fallen_silent),
         STORY(a_run_on_each_node_names_the_nodes_that_it_has_missed),
+        STORY(a_new_leader_gives_an_overdue_run_to_nodes_that_respond),
+        STORY(a_new_leader_leaves_a_dead_node_out_of_a_run_on_each_node),
+        STORY(a_new_leader_waits_for_a_healthy_node_to_respond),
+        STORY(a_task_that_its_node_never_started_runs_elsewhere),
+        STORY(a_release_command_that_its_node_never_started_runs_elsewhere),
         STORY(a_schedule_does_not_pile_up),
         STORY(schedules_are_read_as_cron_does),
     };
