@@ -478,6 +478,29 @@ def calls_continue_with_a_machine_down_and_after_its_return() -> None:
         visits.result()
 
 
+def a_removed_node_and_a_stopped_node_send_nothing_in_clear_text() -> None:
+    first, second, third = site.machines
+    web = instances("web")[0]["address"]
+    connect = f"exec 3<>/dev/tcp/{web.replace(':', '/')}; echo connected; read -r _ || echo private >&3"
+
+    def has_no_tunnel(machine: Machine) -> bool:
+        return "2131:" not in machine.run("ip", "rule")
+
+    with nothing_leaves_in_clear_text():
+        with subprocess.Popen(third.command("bash", "-ec", connect), stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as client:
+            equal(first_line(client), "connected")
+            site.flotilla("members", "remove", 3, "--yes")
+            wait_until("the removed node has no tunnel", lambda: has_no_tunnel(third), 90, 0.3)
+        for source, target in (third, web), (first, f"{third.public}:29999"):
+            source.run("setpriv", "--reuid=flotilla", "curl", "--max-time", 30, f"http://{target}", expected=7)
+        with subprocess.Popen(second.command("bash", "-ec", connect), stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as client:
+            equal(first_line(client), "connected")
+            drop(first, second, "")
+        second.run("systemctl", "stop", "flotilla-services", "flotilla")
+        wait_until("the stopped node has cleaned up", lambda: has_no_tunnel(second) and not second.run("ip", "xfrm", "policy"), 90, 0.3)
+        equal(second.run("ss", "-Htn", "state", "fin-wait-1", "dst", web), "")
+
+
 if __name__ == "__main__":
     sys.exit(run_cases(site, [
         names_work_in_processes_jobs_release_commands_and_exec, each_request_to_an_http_service_passes_the_proxy,
@@ -489,4 +512,4 @@ if __name__ == "__main__":
         rotating_the_cluster_secret_replaces_the_keys_of_the_tunnel, an_undeclared_port_is_closed, a_long_list_of_clients_passes_the_firewall,
         a_capture_between_the_machines_has_no_clear_text, a_broken_tunnel_is_a_problem_and_nothing_falls_back_to_clear_text,
         an_unencrypted_cluster_switches_without_an_outage, calls_continue_with_a_machine_down_and_after_its_return,
-        the_tunnel_outlasts_a_reload_while_a_members_name_does_not_resolve]))
+        the_tunnel_outlasts_a_reload_while_a_members_name_does_not_resolve, a_removed_node_and_a_stopped_node_send_nothing_in_clear_text]))

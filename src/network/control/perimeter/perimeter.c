@@ -112,6 +112,9 @@ enum err perimeter_write_plan(struct perimeter *perimeter, struct table_txn *txn
     save_addresses(perimeter);
     perimeter_write_firewall(perimeter, plan);
     perimeter_write_tunnel(perimeter, txn, plan);
+    if (encryption == PERIMETER_ENCRYPTED) {
+        perimeter_write_former_peers(perimeter, is_removed, plan);
+    }
     perimeter_format_labels(perimeter, after);
     if (strcmp(before, after) != 0) {
         perimeter->env.on_change(perimeter->env.self);

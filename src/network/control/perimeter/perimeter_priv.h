@@ -23,6 +23,13 @@ struct perimeter_member {
     struct netplan_tunnel_end tunnel;
 };
 
+/* A machine that is or was in the tunnel. */
+struct perimeter_known_peer {
+    struct net_addr host; /* empty if the entry is unused */
+    uint16_t peer_port;
+    clk_ns forget_at; /* CLK_NEVER while the machine is in the tunnel */
+};
+
 struct perimeter {
     struct controller *controller;
     struct perimeter_cfg cfg;
@@ -49,7 +56,8 @@ struct perimeter {
     struct netplan_tunnel_end announced;   /* this node's end, with its public key */
     struct err_note setup_failure;         /* why the plan has no tunnel */
     struct err_note router_failure;
-    uint8_t paths[UINT8_MAX + 1]; /* enum router_path_state, by node ID */
+    uint8_t paths[UINT8_MAX + 1];                           /* enum router_path_state, by node ID */
+    struct perimeter_known_peer known_peers[UINT8_MAX + 1]; /* by node ID */
     struct loop_timer switch_timer;
     struct node_proposal switch_proposal;
     bool is_switching;
@@ -69,6 +77,9 @@ void perimeter_list_firewall_problems(struct perimeter *perimeter, struct proble
 /* perimeter_tunnel.c */
 void perimeter_write_tunnel(struct perimeter *perimeter, struct table_txn *txn,
                             struct writer *plan);
+/* Call this after perimeter_write_tunnel, and only if the cluster encrypts its traffic. */
+void perimeter_write_former_peers(struct perimeter *perimeter, bool is_removed,
+                                  struct writer *plan);
 void perimeter_list_tunnel_problems(const struct perimeter *perimeter, struct problem_list *found);
 
 #endif

@@ -19,11 +19,12 @@
 #include <openssl/evp.h>
 #include <stdio.h>
 
-#define TUNNEL_LABEL  PERIMETER_OWN_PREFIX "tunnel"
-#define REACHES_LABEL PERIMETER_OWN_PREFIX "reaches"
-#define KEY_FILE      "tunnel.key"
-#define STAMP_FILE    "tunnel.stamp"
-#define SWITCH_AGAIN  CLK_S(1)
+#define TUNNEL_LABEL     PERIMETER_OWN_PREFIX "tunnel"
+#define REACHES_LABEL    PERIMETER_OWN_PREFIX "reaches"
+#define KEY_FILE         "tunnel.key"
+#define STAMP_FILE       "tunnel.stamp"
+#define SWITCH_AGAIN     CLK_S(1)
+#define FORMER_PEER_TIME CLK_S(1000) /* TCP retransmits for about 925 s by default */
 
 enum {
     KEY_TEXT_MAX = 48,
@@ -319,6 +320,45 @@ void perimeter_write_tunnel(struct perimeter *perimeter, struct table_txn *txn, 
             (void)net_ip_format(&member->host, member->tunnel.address);
             read_peer_end(env->labels_of(env->self, txn, member->tunnel.node), &member->tunnel);
             netplan_write_tunnel_end(plan, NETPLAN_TUNNEL_PEER, &member->tunnel);
+        }
+    }
+}
+
+static bool has_member_at(const struct perimeter *perimeter, const struct net_addr *host)
+{
+    PERIMETER_MEMBERS_FOREACH(member, perimeter)
+    {
+        if (member->host.len > 0 && net_addr_eq(&member->host, host)) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* Connections and registrations outlast a node's removal, on both sides. A removed node never learns
+ * that the instances of the other nodes have moved, so it does not forget their machines. */
+void perimeter_write_former_peers(struct perimeter *perimeter, bool is_removed, struct writer *plan)
+{
+    const struct perimeter_member *self = find_self(perimeter);
+    const clk_ns now = loop_now(perimeter->controller->loop);
+    PERIMETER_MEMBERS_FOREACH(member, perimeter)
+    {
+        if (self != NULL && are_on_different_machines(self, member)) {
+            perimeter->known_peers[member->tunnel.node] =
+                (struct perimeter_known_peer){member->host, member->tunnel.peer_port, CLK_NEVER};
+        }
+    }
+    for (size_t id = 0; id < COUNT_OF(perimeter->known_peers); id++) {
+        struct perimeter_known_peer *peer = &perimeter->known_peers[id];
+        char text[NET_IP_TEXT_MAX];
+        if (peer->host.len > 0 && now < peer->forget_at &&
+            (is_removed || self == NULL || !has_member_at(perimeter, &peer->host))) {
+            peer->forget_at =
+                is_removed ? CLK_NEVER : min_u64(peer->forget_at, now + FORMER_PEER_TIME);
+            netplan_write_entry(plan, &(struct netplan_entry){
+                                          .kind = NETPLAN_REPLACED,
+                                          .slot = peer->peer_port,
+                                          .name = bytes_of_str(net_ip_format(&peer->host, text))});
         }
     }
 }

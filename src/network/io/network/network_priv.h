@@ -63,9 +63,9 @@ bool netlink_set_link_option(const char *name, uint16_t option, uint32_t value);
 
 /* Aborts the TCP connections of all programs to these ports. Requires CAP_NET_ADMIN. */
 void sockets_abort_connections_to(uint32_t address, uint16_t first_port, uint16_t last_port);
-/* True if the kernel may still send data to `host` for a TCP socket that its program has closed.
- * Connections from or to `except_port` do not count. */
-bool sockets_have_orphan_to(const struct net_addr *host, uint16_t except_port);
+/* Aborts the TCP connections to `host` that their programs have closed, that may still send data, and
+ * that have a port of `range` at either end. */
+void sockets_abort_orphans_to(const struct net_addr *host, const struct netplan_entry *range);
 
 /* ---- the machine's firewalls ----------------------------------------------------------------- */
 
@@ -331,8 +331,9 @@ void router_tunnel_init(struct router *router);
 void router_tunnel_apply_saved_plan(struct router *router);
 /* Blocks for some milliseconds if the tunnel's part of the plan has changed. */
 void router_tunnel_apply_plan(struct router *router, struct bytes plan);
-/* True while removing the tunnel would let the kernel send a dead program's data in clear text. */
-bool router_tunnel_has_unsent_data(const struct router *router);
+/* Call this before the router exits and removes the tunnel. The kernel would otherwise send the rest
+ * of a dead program's data in clear text. */
+void router_tunnel_discard_unsent_data(const struct router *router);
 /* Probes the peers, repairs the tunnel, and reports its state. */
 void router_tunnel_tick(struct router *router);
 

@@ -225,8 +225,7 @@ static bool is_router_needed(const struct router *router)
 {
     return router->server.fd >= 0 || router_firewall_has_unneeded_rules(router) ||
            (router->tunnel.plan.len > 0 && router_calls_has_proxy(router)) ||
-           (router->plan.len > 0 && (router->connection_count > 0 || has_shims())) ||
-           router_tunnel_has_unsent_data(router);
+           (router->plan.len > 0 && (router->connection_count > 0 || has_shims()));
 }
 
 /* Switches from root to the server's user, and keeps the two network capabilities if the process
@@ -357,6 +356,7 @@ void router_main(int listener, int home, uid_t owner, gid_t group)
     /* A router that never got a plan leaves the table of its predecessor to running containers. */
     if (!has_shims()) {
         router->firewall.may_linger = false;
+        router_tunnel_discard_unsent_data(router);
         apply_network_plan(router, bytes_of(NULL, 0));
         router_processes_remove_hosts_files();
     }

@@ -304,17 +304,18 @@ void router_tunnel_apply_plan(struct router *router, struct bytes plan)
 
 /* ---- the state ------------------------------------------------------------------------------- */
 
-bool router_tunnel_has_unsent_data(const struct router *router)
+void router_tunnel_discard_unsent_data(const struct router *router)
 {
-    struct reader r = reader_of(buf_bytes(&router->tunnel.plan));
-    for (struct netplan_entry entry; netplan_read_entry(&r, &entry);) {
+    struct reader r = reader_of(buf_bytes(&router->plan));
+    struct netplan_entry range;
+    const bool has_range = netplan_find_entry(buf_bytes(&router->plan), NETPLAN_PORT_RANGE, &range);
+    for (struct netplan_entry entry; has_range && netplan_read_entry(&r, &entry);) {
         struct net_addr host;
-        if (entry.kind == NETPLAN_TUNNEL_PEER && net_addr_make(entry.name, 0, &host) == ERR_OK &&
-            sockets_have_orphan_to(&host, netplan_tunnel_end_of(&entry).peer_port)) {
-            return true;
+        if ((entry.kind == NETPLAN_TUNNEL_PEER || netplan_is_former_peer(&entry)) &&
+            net_addr_make(entry.name, 0, &host) == ERR_OK) {
+            sockets_abort_orphans_to(&host, &range);
         }
     }
-    return false;
 }
 
 static void report_state(struct router *router)

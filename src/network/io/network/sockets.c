@@ -78,33 +78,47 @@ void sockets_each_listener(void (*visit)(void *context, const struct listening_s
     }
 }
 
-struct orphan_search {
-    struct net_addr host; /* with the port 0 */
-    uint16_t except_port;
-    bool is_found;
-};
-
-static void note_orphan(void *context, struct bytes payload)
+static void destroy_socket(const struct inet_diag_msg *found)
 {
-    struct orphan_search *search = context;
-    const struct inet_diag_msg found = parse_socket(payload);
-    const struct net_addr remote = address_of(found.idiag_family, found.id.idiag_dst, 0);
-    search->is_found |= found.idiag_inode == 0 && net_addr_eq(&remote, &search->host) &&
-                        ntohs(found.id.idiag_sport) != search->except_port &&
-                        ntohs(found.id.idiag_dport) != search->except_port;
+    const struct inet_diag_req_v2 target = {
+        .sdiag_family = found->idiag_family, .sdiag_protocol = IPPROTO_TCP, .id = found->id};
+    struct netlink_request request;
+    netlink_begin(&request, SOCK_DESTROY, 0, bytes_of(&target, sizeof(target)));
+    (void)netlink_call(NETLINK_SOCK_DIAG, &request);
 }
 
-bool sockets_have_orphan_to(const struct net_addr *host, uint16_t except_port)
+struct orphan_search {
+    struct net_addr host; /* with the port 0 */
+    const struct netplan_entry *range;
+};
+
+static bool range_has_port(const struct netplan_entry *range, uint16_t port)
 {
-    struct orphan_search search = {net_addr_with_port(host, 0), except_port, false};
+    return port >= range->port && port <= range->slot;
+}
+
+static void destroy_if_orphaned(void *context, struct bytes payload)
+{
+    const struct orphan_search *search = context;
+    const struct inet_diag_msg found = parse_socket(payload);
+    const struct net_addr remote = address_of(found.idiag_family, found.id.idiag_dst, 0);
+    if (found.idiag_inode == 0 && net_addr_eq(&remote, &search->host) &&
+        (range_has_port(search->range, ntohs(found.id.idiag_sport)) ||
+         range_has_port(search->range, ntohs(found.id.idiag_dport)))) {
+        destroy_socket(&found);
+    }
+}
+
+void sockets_abort_orphans_to(const struct net_addr *host, const struct netplan_entry *range)
+{
+    struct orphan_search search = {net_addr_with_port(host, 0), range};
     for (int is_v6 = 0; is_v6 <= 1; is_v6++) {
         const struct inet_diag_req_v2 query = {
             .sdiag_family = is_v6 ? AF_INET6 : AF_INET,
             .sdiag_protocol = IPPROTO_TCP,
             .idiag_states = 1U << TCP_FIN_WAIT1 | 1U << TCP_CLOSING | 1U << TCP_LAST_ACK};
-        dump_sockets(&query, note_orphan, &search);
+        dump_sockets(&query, destroy_if_orphaned, &search);
     }
-    return search.is_found;
 }
 
 struct connection_search {
@@ -120,11 +134,7 @@ static void destroy_if_selected(void *context, struct bytes payload)
     const uint16_t port = ntohs(found.id.idiag_dport);
     if (ntohl(found.id.idiag_dst[0]) == search->address && port >= search->first_port &&
         port <= search->last_port) {
-        const struct inet_diag_req_v2 target = {
-            .sdiag_family = AF_INET, .sdiag_protocol = IPPROTO_TCP, .id = found.id};
-        struct netlink_request request;
-        netlink_begin(&request, SOCK_DESTROY, 0, bytes_of(&target, sizeof(target)));
-        (void)netlink_call(NETLINK_SOCK_DIAG, &request);
+        destroy_socket(&found);
     }
 }
 

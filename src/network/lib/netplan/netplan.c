@@ -201,11 +201,28 @@ bool netplan_has_backstop(struct bytes plan)
             netplan_tunnel_end_of(&entry).has_backstop);
 }
 
+bool netplan_is_former_peer(const struct netplan_entry *entry)
+{
+    return entry->kind == NETPLAN_REPLACED && entry->targets.len == 0 &&
+           parse_address(entry->name, &(struct in6_addr){0}) > 0;
+}
+
+static bool has_former_peer(struct bytes plan)
+{
+    struct reader r = reader_of(plan);
+    for (struct netplan_entry entry; netplan_read_entry(&r, &entry);) {
+        if (netplan_is_former_peer(&entry)) {
+            return true;
+        }
+    }
+    return false;
+}
+
 bool netplan_needs_table(struct bytes plan)
 {
     return netplan_has_links(plan) || netplan_has_kind(plan, NETPLAN_HOSTS_FILE) ||
            netplan_has_kind(plan, NETPLAN_FIREWALL) ||
-           netplan_has_kind(plan, NETPLAN_FILTERED_CALLER);
+           netplan_has_kind(plan, NETPLAN_FILTERED_CALLER) || has_former_peer(plan);
 }
 
 void netplan_write_tunnel_end(struct writer *w, enum netplan_entry_kind kind,

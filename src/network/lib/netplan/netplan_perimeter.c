@@ -228,6 +228,34 @@ static enum err write_tunnel_chains(struct bytes plan, const struct tunnel *t, s
     return t->own.is_active ? write_active_tunnel_chains(t, to) : ERR_OK;
 }
 
+/* Ends the connections that have lost their tunnel, and refuses new ones to instances there. Root
+ * may connect, because `cluster up` tests the port range before it adds the machine again. */
+static enum err write_former_peers(struct bytes plan, const struct netplan_entry *range,
+                                   struct buf *to)
+{
+    struct reader r = reader_of(plan);
+    const size_t before = to->len;
+    for (struct netplan_entry entry; netplan_read_entry(&r, &entry);) {
+        if (netplan_is_former_peer(&entry)) {
+            TRY(buf_printf(
+                to,
+                "chain former_peers {\ntcp dport %u accept\n%s daddr %.*s goto to_former_peer\n}\n",
+                entry.slot, family_of(entry.name), BYTES_PRINT(entry.name)));
+        }
+    }
+    if (to->len == before) {
+        return ERR_OK;
+    }
+    return buf_printf(
+        to,
+        "chain ended {\nmeta l4proto tcp reject with tcp reset\nreject\n}\n"
+        "chain to_former_peer {\n" IS_TUNNELED "goto ended\nmeta skuid 0 accept\n"
+        "ct direction original meta l4proto { tcp, udp } th dport %u-%u goto ended\n}\n"
+        "chain former_output { type filter hook output priority 0;\ngoto former_peers\n}\n"
+        "chain former_forward { type filter hook forward priority 0;\ngoto former_peers\n}\n",
+        range->port, range->slot);
+}
+
 enum err netplan_write_perimeter_chains(struct bytes plan, struct buf *to)
 {
     struct netplan_entry firewall;
@@ -240,6 +268,7 @@ enum err netplan_write_perimeter_chains(struct bytes plan, struct buf *to)
         TRY(write_firewall(plan, &firewall, &range, to));
     }
     TRY(netplan_has_backstop(plan) ? write_backstop_marks(plan, &range, to) : ERR_OK);
+    TRY(write_former_peers(plan, &range, to));
     return find_tunnel(plan, &tunnel) ? write_tunnel_chains(plan, &tunnel, to) : ERR_OK;
 }
 
