@@ -29,6 +29,7 @@ export const summary = {
   'Release {0} of {1:text} was rolled back': '{1} 的版本 {0} 已回滚',
   'Release {0} of {1:text} is stuck in the {2:term} phase': '{1} 的版本 {0} 停滞在 {2} 阶段',
   'Run {0} of {1:text} failed': '{1} 的第 {0} 次运行失败',
+  'A gateway route rejects its requests because of its configuration': '某条网关路由因配置问题而拒绝请求',
   'A gateway route lifts the protection of a broader route': '某条网关路由解除了范围更大的路由的保护',
   'The certificate for {0:text} has expired': '{0} 的证书已过期',
   'The certificate for {0:text} expires in {1:term}': '{0} 的证书将在 {1} 后过期',
@@ -156,6 +157,8 @@ export const cause = {
   '{0:reason} (last success: {1:term})': '{0}（上次成功：{1}）',
   '{0:reason}.': '{0}。',
   '{0:text}: {1:reason}': '{0}：{1}',
+  'These routes are invalid, lack their authentication policy or a secret, or need two kinds of credentials: {0:text}.':
+    '这些路由无效、缺少认证策略或密钥，或同时需要两类凭据：{0}。',
   'These routes replace an inherited guard with a guard of another kind: {0:text}.': '这些路由用另一类防护取代了继承的防护：{0}。',
 };
 
@@ -247,6 +250,8 @@ export const step = {
   'Upgrade all nodes and run "flotilla members level --raise", or set "tls-certificate" and "tls-key".':
     '升级所有节点并运行“flotilla members level --raise”，或设置 tls-certificate 和 tls-key。',
   'Run "flotilla status", and check that the cluster accepts writes.': '运行“flotilla status”，确认集群可以写入。',
+  'Run "flotilla route explain GET URL" to see the cause, and correct the gateway file or set the secret.':
+    '运行“flotilla route explain GET URL”查看原因，然后修正网关文件或设置密钥。',
   'Add "guards: combine" to the gateway file to apply both guards, or "guards: replace" to keep this behavior.':
     '在网关文件中添加“guards: combine”可同时应用两种防护，添加“guards: replace”则保持现有行为。',
   '{0:text} has no WireGuard tunnel': '{0} 没有 WireGuard 隧道',

@@ -22,7 +22,8 @@ from rig import check, wait_until
 PROGRAM = pathlib.Path(sys.argv[1] if len(sys.argv) > 1 else "build/flotilla").resolve()
 KEY = {"X-API-Key": "open-sesame"}
 POLICIES: dict[str, object] = {"staff": {"key": {"keys": {"anna": f"sha256:{hashlib.sha256(b'open-sesame').hexdigest()}"}}},
-                               "login": {"forward": {"service": "app"}}}
+                               "login": {"forward": {"service": "app"}},
+                               "unset": {"key": {"keys": {"ben": "secret:unset"}}}, "unsigned": {"jwt": {"secret": "secret:unset"}}}
 BALANCER, CLIENT, PROXY = "127.0.0.2", "192.0.2.9", "127.0.0.3"
 SITE = "{id: site, match: shop.example, to: app}"
 
@@ -169,6 +170,21 @@ def a_key_keeps_the_client_certificate_and_conflicts_with_forward_auth() -> None
     expect(get("/v2/", KEY), 200)
 
 
+def routes_that_can_only_fail_are_a_problem_and_alternatives_are_not() -> None:
+    def causes() -> str:
+        return "".join(row["cause"] for row in rig.ask(node.http, "GET", "/v1/flotilla/problems").json()["problems"] if row["code"] == "route_unusable")
+
+    sso = "{id: sso, match: shop.example, to: app, auth: login}"
+    apply(sso, "{id: both, match: shop.example/api/*, to: app, auth: staff}", "{id: keyless, match: a.example, to: app, auth: unset}",
+          "{id: unsigned, match: b.example, to: app, auth: unsigned}")
+    wait_until("the routes are listed", lambda: all(route in causes() for route in ("both", "keyless", "unsigned")))
+    printed = apply(sso, "{match: shop.example, headers: {X-API-Key: '*'}, to: app, auth: staff}")
+    check("rejects requests" not in printed, printed)
+    statuses = [get("/", headers).status for headers in (KEY, {}, {"X-API-Key": "wrong"})]
+    check(statuses == [200, 200, 401], statuses)
+    wait_until("the problem is gone", lambda: not causes())
+
+
 def route_add_keeps_the_guard_of_the_route_that_it_replaces() -> None:
     apply("{id: admin, match: shop.example/admin/*, to: old, auth: staff, allow: 192.0.2.9}")
     printed = cli("route", "add", "--host", "shop.example", "--path", "/admin", "--service", "app")
@@ -214,7 +230,8 @@ CASES = [another_spelling_needs_the_credentials_and_gets_the_identity, an_inheri
          a_path_that_is_protected_over_https_is_not_served_over_http, a_route_that_adds_a_header_keeps_the_policy_of_a_deployed_service,
          route_add_keeps_the_guard_of_the_route_that_it_replaces, a_route_can_have_a_fixed_response, a_fixed_response_has_each_header_once,
          a_route_for_options_gets_the_preflights_of_a_protected_route, a_password_keeps_the_address_list_of_its_host,
-         a_key_keeps_the_client_certificate_and_conflicts_with_forward_auth, a_deployed_service_keeps_the_address_list_of_its_host]
+         a_key_keeps_the_client_certificate_and_conflicts_with_forward_auth, routes_that_can_only_fail_are_a_problem_and_alternatives_are_not,
+         a_deployed_service_keeps_the_address_list_of_its_host]
 
 if __name__ == "__main__":
     app, (tls_port,) = Origin(), rig.free_ports(1)

@@ -303,6 +303,12 @@
       "{detail}",                                                                                  \
       "Run \"flotilla why {subject}\", and run the job again.")                                    \
     /* the gateway */                                                                              \
+    X(PROBLEM_ROUTE_UNUSABLE, "route_unusable", CLUSTER, WARNING, 0, 0,                            \
+      "A gateway route rejects its requests because of its configuration",                         \
+      "These routes are invalid, lack their authentication policy or a secret, or need two kinds " \
+      "of credentials: {routes}.",                                                                 \
+      "Run \"flotilla route explain GET URL\" to see the cause, and correct the gateway file or "  \
+      "set the secret.")                                                                           \
     X(PROBLEM_GUARD_LIFTED, "guard_lifted", CLUSTER, WARNING, 0, 0,                                \
       "A gateway route lifts the protection of a broader route",                                   \
       "These routes replace an inherited guard with a guard of another kind: {routes}.",           \

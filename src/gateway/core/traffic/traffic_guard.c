@@ -273,20 +273,70 @@ static void inherit_from_guarded_paths(const struct guard_search *search,
     }
 }
 
+static uint32_t exclusive_credentials_of(const struct traffic_rule *rule)
+{
+    return traffic_guard_kinds(rule) & GUARD_EXCLUSIVE_CREDENTIALS;
+}
+
+static bool can_enclose_request(const struct guard_search *search,
+                                const struct traffic_match *guard)
+{
+    const bool leaves_request_open = guard->rule->fault == NULL &&
+                                     guard_is_for_writes(guard->rule) &&
+                                     are_read_methods(possible_methods(search->request));
+    return !guard->rule->route.respond.given && !leaves_request_open &&
+           !routes_subhost_to_other_backend(search->index, search->winner, guard);
+}
+
+/* Returns the kind of credentials that a route takes from the alternatives around it, or 0 if there
+ * is no choice. That is the route's own kind, or else the kind of the guard that would have won the
+ * request. A client can choose its headers and parameters, but not the method of an operation, so
+ * guards with `methods` offer no choice. */
+static uint32_t choose_alternative(const struct guard_search *search,
+                                   const struct guarded_paths *entry)
+{
+    const uint32_t own = exclusive_credentials_of(search->winner->rule);
+    const struct traffic_match *best = NULL;
+    bool best_fits = false;
+    if (__builtin_popcount(entry->kinds & GUARD_EXCLUSIVE_CREDENTIALS) < 2) {
+        return 0;
+    }
+    for (const struct guard_pattern *at = entry->patterns; at != NULL; at = at->next) {
+        const struct traffic_rule *guard = at->match.rule;
+        const uint32_t kind = exclusive_credentials_of(guard);
+        struct bytes unmet;
+        if (kind == 0 || guard->route.methods != 0 || !can_enclose_request(search, &at->match)) {
+            continue;
+        }
+        if (kind == own) {
+            return own;
+        }
+        const bool fits =
+            traffic_conditions(guard, &search->request->match_request, &unmet) == TRAFFIC_FITS;
+        if (best == NULL || (fits != best_fits ? fits : traffic_match_before(&at->match, best))) {
+            best = &at->match;
+            best_fits = fits;
+        }
+    }
+    return best != NULL ? exclusive_credentials_of(best->rule) : 0;
+}
+
 static void note_enclosing_guards(const struct guard_search *search,
-                                  const struct guarded_paths *entry)
+                                  const struct guarded_paths *entry, bool has_same_paths)
 {
     const struct traffic_match *winner = search->winner;
     const uint32_t lacking = entry->kinds & ~guard_kinds_replaced_by(winner->rule);
+    const uint32_t own = has_same_paths ? exclusive_credentials_of(winner->rule) : 0;
+    const uint32_t chosen = own != 0 ? own : choose_alternative(search, entry);
     for (const struct guard_pattern *at = entry->patterns; at != NULL && lacking != 0;
          at = at->next) {
         const struct traffic_rule *guard = at->match.rule;
-        const bool leaves_request_open = guard->fault == NULL && guard_is_for_writes(guard) &&
-                                         are_read_methods(possible_methods(search->request));
-        if (guard != winner->rule && (guard_kinds_affected_by(guard) & lacking) != 0 &&
-            !guard->route.respond.given && !leaves_request_open &&
-            !routes_subhost_to_other_backend(search->index, winner, &at->match)) {
-            guard_enclosing_add(search->enclosing, &at->match, &entry->paths);
+        const bool has_alternative = own != 0 || (chosen != 0 && guard->route.methods == 0);
+        const uint32_t waived = has_alternative ? exclusive_credentials_of(guard) & ~chosen : 0;
+        if (guard != winner->rule && (guard_kinds_affected_by(guard) & lacking & ~waived) != 0 &&
+            can_enclose_request(search, &at->match)) {
+            guard_enclosing_add(search->enclosing,
+                                (struct enclosing_guard){at->match, &entry->paths, waived});
         }
     }
 }
@@ -308,7 +358,8 @@ static void search_guarded_paths(const struct guard_search *search,
         inherit_from_guarded_paths(search, entry, is_within);
     }
     if (search->enclosing != NULL && !search->is_inner) {
-        note_enclosing_guards(search, entry);
+        note_enclosing_guards(search, entry,
+                              is_within && route_path_set_covers(own, &entry->paths));
     }
 }
 

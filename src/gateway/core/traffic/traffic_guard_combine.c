@@ -18,11 +18,11 @@ void guard_list_add(struct traffic_guards *found, const struct traffic_rule *rul
     found->kinds[found->count++] = kinds;
 }
 
-void guard_enclosing_add(struct enclosing_guards *enclosing, const struct traffic_match *match,
-                         const struct route_path_set *paths)
+void guard_enclosing_add(struct enclosing_guards *enclosing, struct enclosing_guard guard)
 {
     for (uint32_t i = 0; i < enclosing->count; i++) {
-        if (enclosing->at[i].match.place == match->place) {
+        if (enclosing->at[i].match.place == guard.match.place) {
+            enclosing->at[i].waived &= guard.waived; /* every variant of the path must agree */
             return;
         }
     }
@@ -30,7 +30,7 @@ void guard_enclosing_add(struct enclosing_guards *enclosing, const struct traffi
         enclosing->is_incomplete = true;
         return;
     }
-    enclosing->at[enclosing->count++] = (struct enclosing_guard){*match, paths};
+    enclosing->at[enclosing->count++] = guard;
 }
 
 /* True if `inner` stands between `outer` and the winning route: it matches the request, and has
@@ -95,11 +95,13 @@ void guard_combine(const struct enclosing_guards *enclosing, const struct traffi
     found->is_ambiguous = found->is_ambiguous || enclosing->is_incomplete;
     for (uint32_t i = 0; i < enclosing->count; i++) {
         const struct traffic_rule *guard = enclosing->at[i].match.rule;
-        uint32_t kinds = traffic_guard_kinds(guard) & ~guard_kinds_replaced_by(winner);
+        uint32_t kinds = traffic_guard_kinds(guard) & ~guard_kinds_replaced_by(winner) &
+                         ~enclosing->at[i].waived;
         kinds &= request->by_tls ? ~(uint32_t)ROUTE_GUARD_HTTPS : UINT32_MAX;
         for (uint32_t k = 0; k < enclosing->count; k++) {
             if (is_nearer(&enclosing->at[k], &enclosing->at[i], request)) {
-                kinds &= ~guard_kinds_replaced_by(enclosing->at[k].match.rule);
+                kinds &=
+                    ~guard_kinds_replaced_by(enclosing->at[k].match.rule) | enclosing->at[k].waived;
             }
         }
         if (kinds != 0) {

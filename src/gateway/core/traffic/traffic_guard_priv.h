@@ -93,19 +93,25 @@ uint64_t guard_segment_bloom_bit(struct bytes segment);
 struct guard_fast_path guard_build_fast_path(const struct traffic_guard_index *index,
                                              const struct traffic_match *match);
 
+enum {
+    /* The kinds of credentials of which the gateway can verify only one for a request. */
+    GUARD_EXCLUSIVE_CREDENTIALS = TRAFFIC_GUARD_CREDENTIALS & ~TRAFFIC_GUARD_UNDEFINED_POLICY &
+                                  ~(TRAFFIC_GUARD_UNDEFINED_POLICY << AUTH_CERTIFICATE)
+};
+
 /* The guards of a request's host whose paths contain the request's path. */
 struct enclosing_guards {
     struct enclosing_guard {
         struct traffic_match match;
         const struct route_path_set *paths;
+        uint32_t waived; /* the kinds of credentials for which the request has an alternative */
     } at[TRAFFIC_GUARDS_MAX];
 
     uint32_t count;
     bool is_incomplete;
 };
 
-void guard_enclosing_add(struct enclosing_guards *enclosing, const struct traffic_match *match,
-                         const struct route_path_set *paths);
+void guard_enclosing_add(struct enclosing_guards *enclosing, struct enclosing_guard guard);
 /* Adds to `found` the kinds of the enclosing guards that no nearer route replaces. */
 void guard_combine(const struct enclosing_guards *enclosing, const struct traffic_ask *request,
                    const struct traffic_rule *winner, struct traffic_guards *found);

@@ -119,9 +119,12 @@ struct gateway_traffic {
     void *on_first_self;
     bool told_first;
     struct problem_source problems;
-    /* The first routes that lift a guard, as text: in the table being built, and in use. */
-    struct err_note built_lifted;
-    struct err_note lifted;
+
+    /* The first routes with each problem, as text: in the table being built, and in use. */
+    struct gateway_route_problems {
+        struct err_note lifted;
+        struct err_note unusable;
+    } built_route_problems, route_problems;
 };
 
 /* Starts following the gateway configuration. Call it on the thread of `traffic->duties`.

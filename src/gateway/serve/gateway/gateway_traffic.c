@@ -16,7 +16,7 @@
 #define ONCE_MORE CLK_MS(100)
 
 enum {
-    LIFTED_LISTED = 5,
+    ROUTES_LISTED = 5,
     REFUSED_TOLD = 20 /* of a version */
 };
 
@@ -64,32 +64,70 @@ static void deliver_to_all(struct gateway_traffic *traffic)
     }
 }
 
-/* Names the first routes that lift a guard of a broader route. */
-static struct err_note list_lifted_guards(const struct traffic_table *table)
+/* Appends a route to a list that already names `count` routes. */
+static void list_route(struct err_note *list, uint32_t count, const struct traffic_rule *rule)
 {
-    struct err_note list = {""};
-    uint32_t count = 0;
-    for (uint32_t i = 0; i < traffic_table_rules(table) && count <= LIFTED_LISTED; i++) {
-        const struct traffic_rule *rule = traffic_table_rule(table, i);
-        struct traffic_guard_mismatch mismatch;
-        if (!traffic_guards_find_mismatch(table, rule, &mismatch) || mismatch.is_conflict) {
-            continue;
-        }
-        const struct err_note before = list;
-        const struct bytes id = ++count <= LIFTED_LISTED ? rule->route.id : BYTES_LITERAL("...");
-        (void)err_note_set(&list, ERR_OK, "%s%s%.*s", before.text, count > 1 ? ", " : "",
+    if (count <= ROUTES_LISTED) {
+        const struct err_note before = *list;
+        const struct bytes id = count < ROUTES_LISTED ? rule->route.id : BYTES_LITERAL("...");
+        (void)err_note_set(list, ERR_OK, "%s%s%.*s", before.text, count > 0 ? ", " : "",
                            BYTES_PRINT(id));
     }
-    return list;
+}
+
+/* True if the policy has keys or passwords, and each is a secret that could not be read. */
+static bool lacks_all_credentials(const struct auth_policy *policy)
+{
+    const struct shape_list *list =
+        policy->kind == AUTH_KEY ? &policy->key.list : &policy->basic.list;
+    for (uint32_t i = 0; i < list->count; i++) {
+        if (list->at[i].text.len > 0) {
+            return false;
+        }
+    }
+    return list->count > 0;
+}
+
+static bool lacks_policy_or_secret(const struct traffic_rule *rule)
+{
+    return rule->secret_fault != NULL ||
+           (rule->auth != NULL
+                ? auth_policy_secret_missing(rule->auth) || lacks_all_credentials(rule->auth)
+                : rule->route.auth.len > 0);
+}
+
+/* The table's secrets must have been opened. */
+static struct gateway_route_problems find_route_problems(const struct traffic_table *table)
+{
+    struct gateway_route_problems found = {{""}, {""}};
+    uint32_t lifted = 0;
+    uint32_t unusable = 0;
+    for (uint32_t i = 0; i < traffic_table_rules(table); i++) {
+        const struct traffic_rule *rule = traffic_table_rule(table, i);
+        struct traffic_guard_mismatch mismatch = {0};
+        if (traffic_guards_find_mismatch(table, rule, &mismatch) && !mismatch.is_conflict) {
+            list_route(&found.lifted, lifted++, rule);
+        }
+        if (mismatch.is_conflict || rule->fault != NULL || lacks_policy_or_secret(rule)) {
+            list_route(&found.unusable, unusable++, rule);
+        }
+    }
+    return found;
 }
 
 static enum err collect_problems(struct problem_source *source, struct problem_list *found)
 {
     const struct gateway_traffic *traffic = CONTAINER_OF(source, struct gateway_traffic, problems);
-    if (traffic->lifted.text[0] != '\0') {
+    const struct gateway_route_problems *routes = &traffic->route_problems;
+    if (routes->unusable.text[0] != '\0') {
+        problem_add(found,
+                    &(struct problem){.code = PROBLEM_ROUTE_UNUSABLE,
+                                      .params = {PROBLEM_STRING("routes", routes->unusable.text)}});
+    }
+    if (routes->lifted.text[0] != '\0') {
         problem_add(found,
                     &(struct problem){.code = PROBLEM_GUARD_LIFTED,
-                                      .params = {PROBLEM_STRING("routes", traffic->lifted.text)}});
+                                      .params = {PROBLEM_STRING("routes", routes->lifted.text)}});
     }
     return ERR_OK;
 }
@@ -109,7 +147,7 @@ static void build(struct node_look *look, struct table_txn *txn)
     }
     if (traffic->err == ERR_OK) {
         gateway_auth_open(traffic->built, &traffic->secrets, txn);
-        traffic->built_lifted = list_lifted_guards(traffic->built);
+        traffic->built_route_problems = find_route_problems(traffic->built);
     }
 }
 
@@ -170,7 +208,7 @@ static void built(struct node_look *look, enum err err)
     traffic->building = false;
     err = err == ERR_OK ? traffic->err : err;
     if (err == ERR_OK) {
-        traffic->lifted = traffic->built_lifted;
+        traffic->route_problems = traffic->built_route_problems;
         tell_refused(traffic);
         deliver_to_all(traffic);
     } else {

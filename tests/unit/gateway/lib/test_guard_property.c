@@ -1,6 +1,6 @@
 /* A property test: for random route tables and request spellings, no request without credentials
  * reaches a resource that a route protects. If guards combine, no guard removes one of another
- * kind.
+ * kind, except that credentials for the same paths are alternatives.
  *
  * The judge shares no code with the search for guards. It has a model of each common back end,
  * which maps a path to a resource, and it treats a pattern as the set of the resources that it
@@ -475,6 +475,25 @@ static bool guards_request(const struct model_route *guard, const struct model_r
     return false;
 }
 
+/* True if another route for the paths of `guard` takes a key in place of forward authentication, or
+ * the reverse, and the request must have those credentials. */
+static bool passes_alternative(const struct model *model, const struct request *request,
+                               const struct guard_outcome *verdict, const struct model_route *guard,
+                               const struct guard_kind *kind)
+{
+    const struct guard_kind *other = kind == &KINDS[2]   ? &KINDS[3]
+                                     : kind == &KINDS[3] ? &KINDS[2]
+                                                         : NULL;
+    for (size_t i = 0; other != NULL && i < model->count; i++) {
+        const struct model_route *route = &model->routes[i];
+        if (route->outer == guard->outer && host_matches(route->host, request->host) &&
+            has_kind(route, other) && is_enforced(model, &verdict->guards, route, other)) {
+            return true;
+        }
+    }
+    return false;
+}
+
 /* Returns a kind of `guard` that a request which the gateway does not refuse is spared, or NULL. */
 static const char *find_lifted_kind(const struct model *model, const struct request *request,
                                     const struct guard_outcome *verdict,
@@ -482,7 +501,8 @@ static const char *find_lifted_kind(const struct model *model, const struct requ
 {
     for (const struct guard_kind *kind = KINDS; kind < KINDS + COUNT_OF(KINDS); kind++) {
         if (has_kind(guard, kind) && !is_enforced(model, &verdict->guards, guard, kind) &&
-            !is_skipped(model, request, verdict->path, guard, kind->skipped_as)) {
+            !is_skipped(model, request, verdict->path, guard, kind->skipped_as) &&
+            !passes_alternative(model, request, verdict, guard, kind)) {
             return kind->text;
         }
     }

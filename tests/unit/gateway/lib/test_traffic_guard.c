@@ -318,6 +318,24 @@ static void the_nearest_guard_of_a_kind_applies(void **state)
                 {"GET http://other.test/a/b/c", "site"});
 }
 
+static void credentials_for_the_same_paths_are_alternatives(void **state)
+{
+    (void)state;
+    EXPECT_WITH(COMBINE, "{id: key, match: /*, headers: {X-V: '*'}, to: app, auth: key}, {id: user, match: /*, to: app, auth: p},"
+                "{id: admin, match: /admin/*, to: app, auth: q}, {id: feed, match: /feed/*, to: app, auth: key},"
+                "{id: list, match: /list/*, to: app, allow: 10.0.0.1}, {id: host, match: api.test, to: app, auth: key}",
+                {"GET http://h/x X-V:1", "key"},                {"GET http://h/x", "user"},
+                {"GET http://h/admin/x X-V:1", "admin"},        {"GET http://h/feed/x", "feed"},
+                {"GET http://h/list/x X-V:1", "list key:auth"}, {"GET http://h/list/x", "list user:auth"},
+                {"GET http://api.test/x", "host"});
+    EXPECT_WITH(COMBINE, "{id: key, match: /*, headers: {X-V: '*'}, to: app, auth: key}, {id: user, match: /*, to: app, auth: office}",
+                {"GET http://h/x X-V:1", "key user:allow"});
+    EXPECT_WITH(COMBINE, "{id: read, match: /*, to: app, auth: key}, {id: write, match: /*, methods: POST, to: app, auth: p},"
+                "{id: feed, match: /feed/*, to: app, auth: key}",
+                {"GET http://h/x", "read"},                   {"POST http://h/x", "write"},
+                {"GET http://h/x?_method=POST", "ambiguous"}, {"POST http://h/feed/x", "conflict"});
+}
+
 /* Returns what is wrong with the route "a": the kinds that it lifts, "conflict", or "". */
 static const char *describe_mismatch(const char *mode, const char *guard, char text[TRAFFIC_GUARD_KINDS_TEXT_MAX])
 {
@@ -371,6 +389,7 @@ int main(void)
         cmocka_unit_test(only_open_exceptions_at_the_same_service_get_a_warning),
         cmocka_unit_test(a_guard_keeps_the_other_kinds_of_broader_guards),
         cmocka_unit_test(the_nearest_guard_of_a_kind_applies),
+        cmocka_unit_test(credentials_for_the_same_paths_are_alternatives),
         cmocka_unit_test(an_older_cluster_keeps_its_behavior_and_gets_a_warning),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
