@@ -29,7 +29,7 @@ import released  # noqa: E402
 import released_records  # noqa: E402
 import rig  # noqa: E402
 
-LISTS = {version: REPOSITORY / "tests" / "released" / f"{version}.txt" for version in (released.SECOND, released.THIRD, released.FOURTH)}
+LISTS = {version: REPOSITORY / "tests" / "released" / f"{version}.txt" for version in released.COMMITS if version != released.FIRST}
 UNKNOWN = "zzunknownzz"  # no command, flag or key has this name
 SETTLE_S = 10  # for a read to show what the requests before it caused
 JSON_TYPES = {dict: "object", list: "array", str: "string", bool: "boolean", int: "number", float: "number", type(None): "null"}

@@ -34,6 +34,8 @@ ROUTE_FILES = {**dict.fromkeys(("alerts_api.c", "api_ca.c", "app_api.c", "cluste
                **dict.fromkeys(("loki_api.c", "otlp_api.c", "prometheus_api.c", "prometheus_rules_api.c", "zipkin_api.c"), "loki"),
                "eureka_routes.c": "eureka", "nats_monitor.c": "nats_monitor", "js_monitor.c": "nats_monitor"}
 NOT_FETCHED = ("/v1/agent/monitor", "/v1/snapshot", "/loki/api/v1/tail", "/v1/agent/host")  # streams, and facts of the machine
+# Matches "REQUEST FIELD" for the fields that appear only after a node has run for a while, and so only on a slow machine.
+LATE_FIELDS = re.compile(r"\.alerts\[\]|\.problems\[\]\.params\.|\.LastUsed|status .*\.rules\[\]|changes --json .*\.(rule|key) ")
 FLAG_SAMPLES = {"SECONDS": "30s", "DURATION": "30s", "MS": "2s", "MIB": "8MiB", "SIZE": "4KiB", "TIME": "2m", "PERCENT": "10%"}
 KEY_SAMPLES = (True, 2, "20s", "50%", "a", "/a", "a.example", {"a": "b"}, {"a": 5}, "127.0.0.1:1", 301, 503, "a=b", "100%",
                "https://a.example", "* * * * *", "64MiB", "2h", {"a": "secret:shop/db"}, {"a": "50%"}, False,
@@ -55,7 +57,8 @@ CONTEXTS = {
                     {"health": {"ready": {"grpc": True}}}, {"health": {"live": {"grpc": True}}}, {"route": "/a/*"}, {"job": {"schedule": "* * * * *"}},
                     {"run": None, "dir": ".", "static": {}}, {"run": None, "image": "a"}, {"run": None, "image": "a", "dir": "."},
                     {"run": None, "build": {"context": "."}}, {"port": 80}, {"project": "a"}, {"volumes": "a"},
-                    {"project": "a", "volumes": "a"}, {"volumes": "a", "backup": {"dump": "true", "restore": "true"}},
+                    {"project": "a", "isolated": True}, {"project": "a", "volumes": "a"},
+                    {"volumes": "a", "backup": {"dump": "true", "restore": "true"}},
                     {"run": None, "image": "a", "publish": "8080:80"}, {"dir": ".", "gitignore": True},
                     {"run": None, "image": "a", "dir": ".", "container": {"mounts": "a:/a"}},
                     {"run": None, "image": "a", "files": {"a": "secret:shop/db"}})}
@@ -63,15 +66,16 @@ TEXTS = {"query": "vector(1)", "queue": "ORDERS", "user": "nobody", "authorities
          "timezone": "UTC", "cap_add": "NET_BIND_SERVICE", "cap_drop": "ALL", "ulimits": {"nofile": "1024"}, "hosts": "a:10.0.0.1",
          "mounts": "a:/a", "publish": "8080:80", "eab_hmac_key": "secret:shop/key", "deny": "10.0.0.0/8",
          "issuers": "https://a.example", "image_digest": "0" * 64, "auth": "a", "permissions": "/a:mode=0400", "proxy_protocol": "80",
-         "error_pages": {"503": "<p>a</p>"}}  # None: a certificate
+         "offer": "service to blog", "error_pages": {"503": "<p>a</p>"}}  # None: a certificate
 # The CLI adds the first two to a service file. The others are known there only to be rejected.
-NOT_WRITTEN = {"image_blobs", "timezone_rules", "services.auth", "services.certificates"}
+NOT_WRITTEN = {"image_blobs", "timezone_rules", "services.auth", "services.certificates", "services.guards"}
 EVENTS = ("node_started", "door_listening", "leader_elected", "member_restarted", "instance_came", "instance_gone", "override_set",
           "setting_changed", "routes_changed", "mode_changed", "sealed_changed", "process_changed", "job_run")
 LINES = "start=4102444800000000000&end=4102448400000000000"
 SECONDS, MICROSECONDS = "start=4102444800&end=4102448400", "start=4102444800000000&end=4102448400000000"
 TRACE = released_third.trace_id("sealed")
 TILL = "%7Bservice_name%3D%22till%22%7D"
+NACOS_INSTANCE = "serviceName=urn&ip=127.0.0.1&port=1"
 INSTANCE = ('{"instance":{"instanceId":"b","app":"B","hostName":"b","ipAddr":"127.0.0.1","status":"UP","vipAddress":"b",'
             '"secureVipAddress":"b","port":{"$":1,"@enabled":"true"},"dataCenterInfo":{"name":"MyOwn"}}}')
 # Requests that give the node something to show. They come before a GET of each route without a wildcard.
@@ -112,6 +116,12 @@ http GET /v1/fleet/services/boxed/releases/1
 http GET /v1/fleet/services/archivist/runs/1
 http GET /v1/fleet/services/feed/releases/1
 http GET /v1/fleet/services/index/runs/1
+http GET /v1/fleet/services/wiki-staging-pages
+http GET /v1/fleet/services/wiki-staging-pages/releases/1
+http GET /v1/flotilla/config/history/nacos/
+http GET /v1/flotilla/gateway?warnings
+http GET /v1/flotilla/gateway?rollback=1
+http GET /v1/flotilla/routes/tool-remote
 http GET /v1/flotilla/routes/partners
 http GET /v1/flotilla/routes/status
 http GET /v1/flotilla/traces?{SECONDS}
@@ -174,6 +184,20 @@ eureka PUT /eureka/apps/B/b/metadata?a=b
 eureka POST /eureka/peerreplication/batch {{"replicationList":[{{"appName":"B","id":"b","action":"Heartbeat"}}]}}
 http POST /v1/flotilla/eureka/batch {{"replicationList":[{{"appName":"B","id":"b","action":"Heartbeat"}}]}}
 eureka DELETE /eureka/apps/B/b
+nacos GET /nacos/v1/console/health/liveness
+nacos GET /nacos/v1/console/health/readiness
+nacos POST /nacos/v1/ns/instance?{NACOS_INSTANCE}
+nacos PUT /nacos/v1/ns/instance?{NACOS_INSTANCE}&weight=2
+nacos PUT /nacos/v1/ns/instance/beat?{NACOS_INSTANCE}
+nacos GET /nacos/v1/ns/instance?{NACOS_INSTANCE}
+nacos GET /nacos/v1/ns/instance/list?serviceName=urn
+nacos GET /nacos/v1/ns/service/list?pageNo=1&pageSize=10
+nacos GET /nacos/v1/ns/operator/metrics
+nacos DELETE /nacos/v1/ns/instance?{NACOS_INSTANCE}
+nacos POST /nacos/v1/cs/configs?dataId=a&group=b&content=c
+nacos GET /nacos/v1/cs/configs?dataId=a&group=b
+nacos GET /nacos/v1/cs/configs?search=accurate&dataId=a&group=b&pageNo=1&pageSize=10
+nacos DELETE /nacos/v1/cs/configs?dataId=a&group=b
 nats $JS.API.INFO
 nats $JS.API.STREAM.NAMES
 nats $JS.API.STREAM.LIST
@@ -207,6 +231,8 @@ cli queue info ORDERS --json
 cli queue peek ORDERS --json
 cli queue dead ORDERS --json
 cli volume ls --json
+cli backups status --json
+cli access token ls --json
 cli certificate ls --json
 cli receivers ls --json
 cli log-deletions ls --json
@@ -370,6 +396,7 @@ def files(subject: Subject) -> list[Item]:
         keys = [key for top in ("services", "routes", "auth", "certificates") for key in file_keys(subject, "gateway-key", gateway, [top])]
     keys += [text for key in keys if key.startswith("services.") and  # all but the addresses are valid as defaults, too
              works(subject, "gateway-key", text := "defaults" + re.sub(r'"services":\{"a":(.*)\}\}$', r'"defaults":\1}', key.removeprefix("services")))]
+    keys += [f'guards {{"guards":"{mode}"}}' for mode in ("auto", "combine", "replace")]
     return listed("gateway-key", keys) + service_keys.result()
 
 
@@ -380,7 +407,7 @@ def routes(subject: Subject) -> list[Item]:
     for file, listener in ROUTE_FILES.items():
         text = re.sub(r'QUERY_ROUTE\(("[^"]+")', r"{\1, WEB_GET | WEB_POST,", read(subject, f"serve/*/{file}"))
         text = re.sub(r'PUSH_ROUTE\(("[^"]+")', r"{\1, WEB_POST,", text)
-        rows = re.findall(r'"(/[^"]*)",\s*((?:WEB_(?:GET|PUT|POST|DELETE|STREAMED)[ |]*)+),', text)
+        rows = re.findall(r'"(/[^"]*)",\s*(WEB_(?:GET|PUT|POST|DELETE|STREAMED)[\w\s|]*),', text)
         for root in re.findall(r'PROMETHEUS_AT\("([^"]+)"', text):
             rows += [(root + path, "WEB_GET WEB_POST") for path in re.findall(r'QUERY_ROUTE\(root "([^"]+)"', text)]
             rows += [(f"{root}/status/buildinfo", "WEB_GET"), (f"{root}/write", "WEB_POST")]
@@ -426,7 +453,8 @@ def in_every_run(runs: list[dict[tuple[str, str], set[str]]]) -> list[Item]:
             print(f"left out, because it varies: {kind} {text}")
             continue
         common = set.intersection(*(run[kind, text] for run in runs))
-        items.append(Item(kind, text, fields=fields(common)) if kind == "request" else Item(kind, " ".join([text, *sorted(common)])))
+        early = [field for field in fields(common) if not LATE_FIELDS.search(f"{text} {field.text}")] if kind == "request" else []
+        items.append(Item(kind, text, fields=early) if kind == "request" else Item(kind, " ".join([text, *sorted(common)])))
     return items
 
 
@@ -442,6 +470,7 @@ def names(subject: Subject) -> list[Item]:
         "parameter-name": re.findall(rf"\bweb_(?:param|flag)\w*\(\s*[^,()]+,\s*{NAME}", code),
         "header-name": re.findall(r'"(X-(?:Flotilla|Consul)-[\w-]+)"', code),
         "path-name": re.findall(r'\{"(/v1/[^"]+)", WEB_', read(subject, "agent_server/*.c"))  # of flotilla consul agent
+                     + re.findall(r'"(/nacos/[^"]+)", WEB_', code)
                      + re.findall(r'#define (?:ROSTER_PATH|SERVER_DISCOVERY_PATH|(?:DNS_)?RELAY_PATH|CONSUL_AGENT_\w+) +"(/[^"]+)"', code),
         "variable-name": re.findall(r'"(FLOTILLA_[A-Z_]+)"', code),
         "finding-name": re.findall(rf"\bDOCTOR_\w+,\s*{NAME}", code),

@@ -2,8 +2,6 @@
 
 import json
 import queue
-import random
-import socket
 import threading
 import urllib.parse
 from typing import Any, Iterator
@@ -11,27 +9,10 @@ from typing import Any, Iterator
 import grpc  # type: ignore[import-untyped]
 
 import rig
+from nacos_ports import GRPC_OFFSET, free_port
 
 Json = dict[str, Any]
-GRPC_OFFSET = 1000
-FIRST_PORT, LAST_PORT = 2200, 2999  # with their gRPC ports, outside the range of rig.free_ports
 UNARY, STREAM = "/Request/request", "/BiRequestStream/requestBiStream"
-CLAIMS: list[socket.socket] = []
-
-
-def free_port() -> int:
-    """Returns a port that is free together with its gRPC port. A UDP socket keeps other tests from taking it."""
-    for port in random.SystemRandom().sample(range(FIRST_PORT, LAST_PORT), LAST_PORT - FIRST_PORT):
-        claim = socket.socket(type=socket.SOCK_DGRAM)
-        try:
-            claim.bind(("127.0.0.1", port))
-        except OSError:
-            claim.close()
-            continue
-        CLAIMS.append(claim)
-        if rig.is_free(port) and rig.is_free(port + GRPC_OFFSET):
-            return port
-    raise rig.Failure("no free pair of Nacos ports")
 
 
 def field(number: int, value: bytes) -> bytes:

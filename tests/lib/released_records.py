@@ -20,6 +20,7 @@ import eureka_rig
 import fleet_rig
 import issuer
 import jute
+import nacos_ports
 import nats_rig
 import released
 import rig
@@ -61,11 +62,13 @@ class Node(fleet_rig.FleetNode):
 
     token = ""
     cli_prefix: Sequence[str] = ()  # a command in front of each cli() command
-    zookeeper = nats = nats_monitor = eureka = loki = gateway_tls = 0
+    zookeeper = nats = nats_monitor = eureka = loki = gateway_tls = nacos = 0
 
     def arguments(self, **changes: Any) -> list[str]:
         is_first, is_second = (version in pathlib.Path(self.program).parts for version in (released.FIRST, released.SECOND))
         flags = {name: f"{self.host}:{getattr(self, name)}" for name in LISTENERS[:1 if is_first else -1 if is_second else None]}
+        if all(released.LEVELS.get(part, released.NEWEST) >= 5 for part in pathlib.Path(self.program).parts):
+            flags["nacos"] = f"{self.host}:{self.nacos}"
         flags.update(zookeeper_tick=30000, secret_file=self.directory.parent / "secret")
         # As under flotilla dev, a node with a cuts file keeps its volumes in its data directory, even as root.
         flags.update({"fleet_ports": None} if is_first else
@@ -93,7 +96,7 @@ class Cluster(fleet_rig.Fleet):
         (self.root / "cuts").write_bytes(bytes(CUTS_BYTES))
         for i, (plain, program) in enumerate(zip(self.nodes, self.programs)):
             node = self.nodes[i] = Node(program, plain.number, (plain.http, plain.gateway, plain.peer), plain.directory, plain.peers)
-            node.flags = plain.flags
+            node.flags, node.nacos = plain.flags, nacos_ports.free_port()
             for name, port in zip(LISTENERS, rig.free_ports(len(LISTENERS))):
                 setattr(node, name, port)
 

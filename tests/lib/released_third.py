@@ -52,7 +52,7 @@ BOXED = {"name": "boxed", "job": {"count": 1}, "container": {"args": ["tea"], "r
 # These responses are compared whole, except for the fields in VOLATILE.
 COMPARED = ("/v1/flotilla/certificates", "/v1/fleet/volumes", "/v1/fleet/services/site/releases/1", "/v1/fleet/services/boxed/releases/1",
             "/v1/fleet/services/archivist/releases/1", "/loki/api/v1/delete")
-VOLATILE = records.VOLATILE | {"status"}
+VOLATILE = records.VOLATILE | {"status", "kept_volumes"}  # a kept volume expires after a week
 
 
 # ---- writing ---------------------------------------------------------------------------------------------------------

@@ -253,9 +253,9 @@ def everyday_commands_need_no_flag() -> None:
     has(site.run("flotilla exec shop python3 manage.py check"), "no issues")
 
 
-def check_redirect(host: str, more_keys: str = "") -> None:
+def check_redirect(host: str) -> None:
     """Applies a gateway file with one redirect. The gateway must get a certificate for its host."""
-    site.laptop.write("/tmp/redirect.yaml", f'routes: [{{match: {host}, redirect: "https://{HOST}"}}]\n{more_keys}')
+    site.laptop.write("/tmp/redirect.yaml", f'routes: [{{match: {host}, redirect: "https://{HOST}"}}]\n')
     site.run("flotilla gateway apply -f /tmp/redirect.yaml")
     for name in site.members:
         site.wait_for(f"curl -sS -o /dev/null -w '%{{redirect_url}}' --connect-to ::{name}: https://{host}/", f"^https://{HOST}")

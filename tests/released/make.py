@@ -2,7 +2,7 @@
 """Makes VERSION.tar.xz with a released version: the directory of one node with records of every kind, a backup of it, and what that
 version read in it (seen.json). Run it once for each release. The archives from 8efb36d0 on need libfaketime.
 
-usage: make.py c1cb34e|8efb36d0|472fc8fa|0ae66464
+usage: make.py c1cb34e|8efb36d0|472fc8fa|0ae66464|19f96ad9
 """
 
 import json
@@ -15,6 +15,7 @@ import types
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parent.parent / "lib"))
 import released  # noqa: E402
+import released_fifth  # noqa: E402
 import released_fourth  # noqa: E402
 import released_records as records  # noqa: E402
 import released_third  # noqa: E402
@@ -120,7 +121,8 @@ def make_later(version: str, kinds: types.ModuleType) -> None:
 if __name__ == "__main__":
     makers = {released.FIRST: make_first, released.SECOND: lambda: make_later(released.SECOND, records),
               released.THIRD: lambda: make_later(released.THIRD, released_third),
-              released.FOURTH: lambda: make_later(released.FOURTH, released_fourth)}
+              released.FOURTH: lambda: make_later(released.FOURTH, released_fourth),
+              released.FIFTH: lambda: make_later(released.FIFTH, released_fifth)}
     if len(sys.argv) != 2 or sys.argv[1] not in makers:
         sys.exit(__doc__)
     makers[sys.argv[1]]()

@@ -1,7 +1,8 @@
 #!/usr/bin/env python3
-"""`flotilla cluster upgrade` replaces the processes of the latest release, under systemd. production_upgrade_test.py PROGRAM.
+"""`flotilla cluster upgrade` replaces the processes of a release, under systemd. production_upgrade_test.py PROGRAM [--fourth].
 
-The cases are the stages of one upgrade, so each depends on those before it.
+The cases are the stages of one upgrade, so each depends on those before it. The release is the latest, or with --fourth
+the last one without the tunnel.
 """
 
 import pathlib
@@ -15,6 +16,7 @@ from machines import PROGRAM  # noqa: E402
 from production import Machine, Production, run_cases  # noqa: E402
 from rig import check, wait_until  # noqa: E402
 
+VERSION = released.FOURTH if "--fourth" in sys.argv else released.LATEST
 BINARY = "/usr/local/bin/flotilla"
 # Prints the name of each process of Flotilla, its control group, and whether it runs the server's binary.
 PROCESSES = """server=$(systemctl show -p MainPID --value flotilla)
@@ -32,21 +34,27 @@ def instance_pids() -> list[int]:
     return sorted(one["pid"] for name in ("store", "shop") for one in site.leader().api(f"/v1/fleet/services/{name}")["instances"])
 
 
-def services_keep_running_and_only_their_shims_stay_old() -> None:
-    site.deploy("store")
-    site.deploy("shop", scale=3, needs=["store"])
-    before = instance_pids()
-    site.operator.run("rm", BINARY)
-    site.operator.write(BINARY, pathlib.Path(PROGRAM).read_bytes(), 0o755)
+def check_notes_of_feature_version_4() -> None:
     notes = " ".join(site.flotilla("cluster", "upgrade", "--dry-run").split())
     has(notes, "at feature version 4", "run flotilla cluster up --encrypt", "only with --keep", "nothing was changed")
     for text in ("backups schedule", "guard_lifted", "--metrics-disk", "`", "]("):  # no volumes, no guards, no older version, no Markdown
         check(text not in notes, notes)
     # Without the context's token, the command cannot tell what the cluster uses.
     has(" ".join(site.flotilla("cluster", "upgrade", "--dry-run", "root@m1").split()), "backups schedule", "guard_lifted")
-    check(site.leader().status()["level"]["newest"] == 4, "the dry run has upgraded a node")
+
+
+def services_keep_running_and_only_their_shims_stay_old() -> None:
+    site.deploy("store")
+    site.deploy("shop", scale=3, needs=["store"])
+    before = instance_pids()
+    site.operator.run("rm", BINARY)
+    site.operator.write(BINARY, pathlib.Path(PROGRAM).read_bytes(), 0o755)
+    if VERSION == released.FOURTH:
+        check_notes_of_feature_version_4()
+    has(site.flotilla("cluster", "upgrade", "--dry-run"), "nothing was changed")
+    check(site.leader().status()["level"]["newest"] == released.LEVELS[VERSION], "the dry run has upgraded a node")
     checks, _, output = site.flotilla("cluster", "upgrade", "--from", BINARY).partition("Uploading")
-    has(checks, "Upgrade notes")
+    check("Upgrade notes" in checks or VERSION == released.LATEST, checks)
     check("restart" not in output and instance_pids() == before, output)
     for machine in site.machines:
         def only_shims_are_old(machine: Machine = machine) -> bool:
@@ -102,12 +110,26 @@ def cluster_up_still_replaces_the_alert_receiver() -> None:
     has(site.flotilla("cluster", "upgrade", "--dry-run"), "no upgrade notes")
 
 
+def the_feature_version_rises_without_a_restart() -> None:
+    before = instance_pids()
+    site.flotilla("members", "level", "--raise")
+    wait_until("all nodes have the version", lambda: all(machine.status()["level"]["level"] == released.NEWEST for machine in site.machines))
+    for instance in site.leader().api("/v1/fleet/services/shop")["instances"]:
+        has(site.flotilla("exec", instance["id"], "--", "sh", "-c", 'curl -sS "$STORE_URL/"'), "store-")
+    check(instance_pids() == before, "an instance has restarted")
+
+
+CASES = [services_keep_running_and_only_their_shims_stay_old, new_instances_are_isolated_and_have_new_shims,
+         an_upgrade_from_a_shell_keeps_the_spawner_in_the_sandbox]
+
 if __name__ == "__main__":
-    if (old := released.program(released.FOURTH)) is None:
+    if (old := released.program(VERSION)) is None:
         sys.exit(rig.skip_all(released.why_missing()))
+    if VERSION == released.FOURTH:
+        sys.argv.remove("--fourth")
+        CASES += [a_machine_that_joins_before_the_feature_version_rises_gets_the_old_firewall,
+                  the_cluster_switches_to_the_tunnel_and_its_own_firewall_without_a_restart, cluster_up_still_replaces_the_alert_receiver]
+    else:
+        CASES += [the_feature_version_rises_without_a_restart]
     site = Production(program=old)
-    sys.exit(run_cases(site, [services_keep_running_and_only_their_shims_stay_old, new_instances_are_isolated_and_have_new_shims,
-                              an_upgrade_from_a_shell_keeps_the_spawner_in_the_sandbox,
-                              a_machine_that_joins_before_the_feature_version_rises_gets_the_old_firewall,
-                              the_cluster_switches_to_the_tunnel_and_its_own_firewall_without_a_restart,
-                              cluster_up_still_replaces_the_alert_receiver]))
+    sys.exit(run_cases(site, CASES))

@@ -17,15 +17,16 @@ from collections.abc import Callable
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / "lib"))
 import nats_rig  # noqa: E402
 import released  # noqa: E402
+import released_fifth  # noqa: E402
 import released_fourth  # noqa: E402
 import released_records as records  # noqa: E402
 import released_third  # noqa: E402
 import rig  # noqa: E402
-from released import FIRST, FOURTH, LEVELS, NEWEST, SECOND, THIRD, ask  # noqa: E402
+from released import FIFTH, FIRST, FOURTH, LATEST, LEVELS, NEWEST, SECOND, THIRD, ask  # noqa: E402
 from rig import check, wait_until  # noqa: E402
 
 PROGRAM = pathlib.Path(sys.argv[1] if len(sys.argv) > 1 else "build/flotilla").resolve()
-KINDS = {2: records, 3: released_third, 4: released_fourth}  # for each level, the module that writes and reads its records
+KINDS = {2: records, 3: released_third, 4: released_fourth, 5: released_fifth}  # for each level, the module that writes and reads its records
 
 
 def level_of(node: records.Node) -> dict:
@@ -118,6 +119,10 @@ def the_directory_of_level_4_is_read_whole_before_and_after_the_raise() -> None:
     check_directory_is_read_whole(FOURTH)
 
 
+def the_directory_of_level_5_is_read_whole_before_and_after_the_raise() -> None:
+    check_directory_is_read_whole(FIFTH)
+
+
 def the_log_of_level_2_gives_the_digests_that_its_version_computed() -> None:
     check_log_gives_the_released_digests(SECOND)
 
@@ -130,6 +135,10 @@ def the_log_of_level_4_gives_the_digests_that_its_version_computed() -> None:
     check_log_gives_the_released_digests(FOURTH)
 
 
+def the_log_of_level_5_gives_the_digests_that_its_version_computed() -> None:
+    check_log_gives_the_released_digests(FIFTH)
+
+
 def the_backup_of_level_2_is_restored_into_a_new_cluster() -> None:
     check_backup_is_restored(SECOND)
 
@@ -140,6 +149,10 @@ def the_backup_of_level_3_is_restored_into_a_new_cluster() -> None:
 
 def the_backup_of_level_4_is_restored_into_a_new_cluster() -> None:
     check_backup_is_restored(FOURTH)
+
+
+def the_backup_of_level_5_is_restored_into_a_new_cluster() -> None:
+    check_backup_is_restored(FIFTH)
 
 
 # ---- mixed clusters --------------------------------------------------------------------------------------------------
@@ -199,12 +212,20 @@ def level_4_applies_the_commands_of_this_version_alike() -> str | None:
     return compare_under_load(None, FOURTH, FOURTH)
 
 
+def level_5_applies_the_commands_of_this_version_alike() -> str | None:
+    return compare_under_load(None, FIFTH, FIFTH)
+
+
 def this_version_applies_the_commands_of_level_3_alike() -> str | None:
     return compare_under_load(THIRD, None, None)
 
 
 def this_version_applies_the_commands_of_level_4_alike() -> str | None:
     return compare_under_load(FOURTH, None, None)
+
+
+def this_version_applies_the_commands_of_level_5_alike() -> str | None:
+    return compare_under_load(FIFTH, None, None)
 
 
 def level_2_applies_the_commands_of_this_version_alike() -> str | None:
@@ -215,12 +236,12 @@ def this_version_applies_the_commands_of_level_2_alike() -> str | None:
     return compare_under_load(SECOND, None, None)
 
 
-def levels_1_and_4_apply_the_commands_of_this_version_alike() -> str | None:
-    return compare_under_load(None, FIRST, FOURTH)
+def level_1_and_the_latest_release_apply_the_commands_of_this_version_alike() -> str | None:
+    return compare_under_load(None, FIRST, LATEST)
 
 
 def this_version_applies_the_commands_of_level_1_alike() -> str | None:
-    return compare_under_load(FIRST, FOURTH, None)
+    return compare_under_load(FIRST, LATEST, None)
 
 
 def the_level_rises_to_what_the_oldest_member_knows() -> str | None:
@@ -230,7 +251,7 @@ def the_level_rises_to_what_the_oldest_member_knows() -> str | None:
         check(answer.status == 409, f"{answer.status} {answer.text()}")
 
     older = released.any_older()
-    programs = [PROGRAM, released.program(older), released.program(FOURTH)]
+    programs = [PROGRAM, released.program(older), released.program(LATEST)]
     if None in programs:
         return released.why_missing()
     with records.Cluster(programs) as cluster:
@@ -238,9 +259,9 @@ def the_level_rises_to_what_the_oldest_member_knows() -> str | None:
         new, first, second = cluster.nodes
         check_raise_rejected(first)
         released.replace(cluster, first, PROGRAM)
-        raise_level(new, 4)
+        raise_level(new, LEVELS[LATEST])
         check_raise_rejected(second)
-        check(second.put("a", "1"), "the node of level 4 still serves")
+        check(second.put("a", "1"), "the node of the latest release still serves")
         new.cli("members", "level", "--keep")
         released.replace(cluster, second, PROGRAM)
         wait_until("the level is kept", lambda: "pinned" in level_of(new)["wait"])
@@ -262,7 +283,8 @@ def status_shows_the_commits_while_nodes_differ() -> str | None:
     with records.Cluster(programs) as cluster:
         cluster.found(LEVELS[older])
         new, *old = cluster.nodes
-        mixed = [f"{own['version']}+{own['commit']}", *[f"0.1.0+{released.COMMITS[older][:8]}"] * 2]
+        number = LEVELS[older] if LEVELS[older] >= 4 else 1  # the first three releases are all 0.1.0
+        mixed = [f"{own['version']}+{own['commit']}", *[f"0.{number}.0+{released.COMMITS[older][:8]}"] * 2]
         check_same([mixed, mixed], lambda: [versions("status"), versions("members", "ls")])
         check_same({"version": own["version"], "commit": own["commit"]}, lambda: new.members()[0])
         check(ask(new, "GET", "/v1/agent/self").json()["Member"]["Tags"]["build"] == f"1.15.0:flotilla-{own['version']}", "Consul clients see no commit")
@@ -279,9 +301,12 @@ CASES = [the_directory_of_level_2_is_read_whole_before_and_after_the_raise, the_
          the_directory_of_level_4_is_read_whole_before_and_after_the_raise, the_log_of_level_4_gives_the_digests_that_its_version_computed,
          the_backup_of_level_4_is_restored_into_a_new_cluster,
          level_4_applies_the_commands_of_this_version_alike, this_version_applies_the_commands_of_level_4_alike,
+         the_directory_of_level_5_is_read_whole_before_and_after_the_raise, the_log_of_level_5_gives_the_digests_that_its_version_computed,
+         the_backup_of_level_5_is_restored_into_a_new_cluster,
+         level_5_applies_the_commands_of_this_version_alike, this_version_applies_the_commands_of_level_5_alike,
          level_3_applies_the_commands_of_this_version_alike, this_version_applies_the_commands_of_level_3_alike,
          level_2_applies_the_commands_of_this_version_alike, this_version_applies_the_commands_of_level_2_alike,
-         levels_1_and_4_apply_the_commands_of_this_version_alike, this_version_applies_the_commands_of_level_1_alike,
+         level_1_and_the_latest_release_apply_the_commands_of_this_version_alike, this_version_applies_the_commands_of_level_1_alike,
          the_level_rises_to_what_the_oldest_member_knows, status_shows_the_commits_while_nodes_differ]
 
 if __name__ == "__main__":

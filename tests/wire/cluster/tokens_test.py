@@ -155,7 +155,7 @@ def a_private_api_reports_to_a_stranger_only_that_the_node_is_alive() -> None:
     public = {"/": "The node is alive.\n", "/v1/flotilla/status": '{"alive":true}', "/v1/status/leader": '"<hidden>"'}
     for path, text in public.items():
         wait_until(f"{path} has {text}", lambda path=path, text=text: rig.ask(port, "GET", path, None, REMOTE).text() == text)
-    routes = re.findall(r"^route http (\w+) (/\S*)", (ROOT / "tests/released/0ae66464.txt").read_text(), re.MULTILINE)
+    routes = re.findall(r"^route http (\w+) (/\S*)", (ROOT / "tests/released/19f96ad9.txt").read_text(), re.MULTILINE)
     check(len(routes) > 200, routes)
     for method, pattern in routes:
         if pattern not in (*public, "/ready", "/v1/acl/login", "/v1/flotilla/client/*") and not pattern.startswith("/ui"):
