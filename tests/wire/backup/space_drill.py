@@ -16,6 +16,12 @@ from rig import check, skip_all, wait_until  # noqa: E402
 
 COPIES = "/var/lib/flotilla/backup-copies"
 MIB = 2**20
+FILL_WITH_LOGS = """import base64, json, os, shutil, time, urllib.request
+while shutil.disk_usage("/var/lib/flotilla").free > 240 * 2**20:
+    lines = [[str(time.time_ns()), base64.b64encode(os.urandom(10000)).decode()] for _ in range(100)]
+    body = json.dumps({"streams": [{"stream": {"service_name": "web"}, "values": lines}]}).encode()
+    urllib.request.urlopen(urllib.request.Request("http://127.0.0.1:8500/loki/api/v1/push", body, {"Content-Type": "application/json"}))
+"""
 stack = contextlib.ExitStack()
 
 
@@ -92,10 +98,27 @@ def the_oldest_backups_give_way_to_a_new_one() -> None:
     check(first.flotilla("backups get rows rows 2>/dev/null | md5sum") == checksum, "the newest backup has other data")
 
 
+def logs_give_way_to_a_backup() -> None:
+    with Machines(1, kind=Site) as machines:
+        site = machines.all[0]
+        data = "/var/lib/flotilla"
+        wait_until("the node leads", lambda: site.api("/v1/flotilla/status").get("known_leader"), 60, 0.1)
+        site.sh(f"systemctl stop flotilla && mount -t tmpfs -o size=384m,$(stat -c mode=%a,uid=%u,gid=%g {data}) none {data} && systemctl start flotilla")
+        wait_until("the node leads", lambda: site.api("/v1/flotilla/status").get("known_leader"), 60, 0.1)
+        site.flotilla("secret init")
+        deploy(site, name="db", listen="none", volumes=["rows"], run="exec sleep 9999")
+        checksum = write(site, 20)
+        site.sh("/usr/bin/python3 -", given=FILL_WITH_LOGS)
+        site.flotilla("backups schedule --cron @yearly")
+        status = wait_until("the backup ends", lambda: (now := site.api("/v1/flotilla/offsite")) and (now["succeeded"] or now["error"]) and now, 300, 0.2)
+        check(not status["error"], status["error"])
+        check(site.flotilla("backups get rows rows 2>/dev/null | md5sum") == checksum, "the backup has other data")
+
+
 if __name__ == "__main__":
     if missing_requirement():
         sys.exit(skip_all(missing_requirement()))
     with stack:
-        code = run_cases([a_disk_that_other_files_have_filled_costs_no_backup, a_volume_that_cannot_fit_costs_no_backup,
+        code = run_cases([logs_give_way_to_a_backup, a_disk_that_other_files_have_filled_costs_no_backup, a_volume_that_cannot_fit_costs_no_backup,
                           a_node_with_space_takes_the_place_of_a_full_one, the_oldest_backups_give_way_to_a_new_one])
     sys.exit(code)

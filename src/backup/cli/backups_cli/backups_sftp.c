@@ -38,6 +38,8 @@ enum {
     FILES_MAX = 64,
     FILE_PATH_MAX = 256,
     NAMES_PER_RESPONSE = 100,
+    EVICTION_WAIT_MS = 20 * 1000,
+    MEASURE_EVERY_BYTES = 4 * 1024 * 1024,
     /* Results of a request, besides 0 and errno values. */
     RESPONDED = -1,
     AT_END = -2
@@ -51,6 +53,8 @@ struct sftp_file {
 };
 
 struct sftp_server {
+    int data_dir;
+    int64_t allowed_bytes; /* that may be written before the space is measured again */
     uint64_t reserve_bytes;
     uint64_t written_bytes;
     bool is_full;
@@ -61,16 +65,56 @@ struct sftp_server {
     uint8_t packet[PACKET_MAX];
 };
 
-/* Returns how much more the copies may store. The result is negative if space is lacking. */
-static int64_t spare_bytes(const char *path, uint64_t reserve_bytes)
+static uint64_t directory_bytes(int parent, const char *path)
+{
+    struct file_tree_walk walk = {0};
+    uint64_t bytes = 0;
+    (void)file_tree_enter(&walk, parent, path);
+    for (struct file_tree_entry entry; file_tree_next(&walk, &entry);) {
+        if (S_ISDIR(entry.status.st_mode)) {
+            (void)file_tree_enter(&walk, entry.parent, entry.name);
+        } else {
+            bytes += (uint64_t)entry.status.st_size;
+        }
+    }
+    return bytes;
+}
+
+/* Returns how much more the copies may store. The result is negative if space is lacking. Logs on
+ * the same file system count as free space, because the node evicts them as the disk fills. */
+static int64_t spare_bytes(int data_dir, const char *path, uint64_t reserve_bytes)
 {
     struct statvfs disk;
+    struct stat copies;
+    struct stat logs;
     if (statvfs(path, &disk) != 0 ||
         disk.f_favail < budget_min_free_inodes(BUDGET_LOGS, budget_inode_reserve(disk.f_files))) {
         return 0;
     }
-    return (int64_t)(disk.f_bavail * disk.f_frsize) -
-           (int64_t)budget_min_free_for_backups(disk.f_blocks * disk.f_frsize, reserve_bytes);
+    const int64_t spare =
+        (int64_t)(disk.f_bavail * disk.f_frsize) -
+        (int64_t)budget_min_free_for_backups(disk.f_blocks * disk.f_frsize, reserve_bytes);
+    const bool needs_logs = spare <= 0 && stat(path, &copies) == 0 &&
+                            fstatat(data_dir, "logs", &logs, 0) == 0 &&
+                            logs.st_dev == copies.st_dev;
+    return spare + (needs_logs ? (int64_t)directory_bytes(data_dir, "logs") : 0);
+}
+
+/* Waits while eviction lags behind, so that the copies never take the space of the other uses. */
+static bool await_space(struct sftp_server *s)
+{
+    const uint64_t least = budget_free_bytes_to_resume_writes(BUDGET_RELEASES, s->reserve_bytes);
+    const int64_t spare = spare_bytes(s->data_dir, ".", s->reserve_bytes);
+    struct statvfs disk;
+    for (int ms = 0; spare > 0 && ms < EVICTION_WAIT_MS && statvfs(".", &disk) == 0;
+         ms += OFFSITE_POLL_MS) {
+        if (disk.f_bavail * disk.f_frsize >= least) {
+            s->allowed_bytes = spare < MEASURE_EVERY_BYTES ? spare : MEASURE_EVERY_BYTES;
+            return true;
+        }
+        cli_pause_ms(OFFSITE_POLL_MS);
+    }
+    return false;
 }
 
 /* ---- fields ---------------------------------------------------------------------------------- */
@@ -171,12 +215,13 @@ static int write_file(struct sftp_server *s, const struct sftp_file *file)
 {
     const off_t offset = (off_t)__builtin_bswap64(read_u64(&s->request));
     const struct bytes data = take_string(s);
-    if (strncmp(file->path, "data/", strlen("data/")) == 0 &&
-        spare_bytes(".", s->reserve_bytes) <= 0) {
+    if (strncmp(file->path, "data/", strlen("data/")) == 0 && s->allowed_bytes <= 0 &&
+        !await_space(s)) {
         s->is_full = true;
         return ENOSPC;
     }
     s->written_bytes += data.len;
+    s->allowed_bytes -= (int64_t)data.len;
     const ssize_t written = pwrite(file->fd, data.data, data.len, offset);
     return written < 0 ? errno : (size_t)written < data.len ? ENOSPC : 0;
 }
@@ -303,12 +348,13 @@ static bool serve_packet(struct sftp_server *s)
     return !s->is_full && file_write_fd(STDOUT_FILENO, buf_bytes(out)) == ERR_OK;
 }
 
-static int serve_sftp(uint64_t reserve_bytes)
+static int serve_sftp(int data_dir, uint64_t reserve_bytes)
 {
     struct sftp_server *s = mem_alloc(sizeof(*s));
     struct buf response;
     buf_init(&response, PACKET_MAX);
     s->response = writer_of(&response);
+    s->data_dir = data_dir;
     s->reserve_bytes = reserve_bytes;
     while (serve_packet(s)) {
     }
@@ -331,21 +377,6 @@ static int serve_sftp(uint64_t reserve_bytes)
 
 /* ---- the actions ----------------------------------------------------------------------------- */
 
-static uint64_t repository_bytes(const char *path)
-{
-    struct file_tree_walk walk = {0};
-    uint64_t bytes = 0;
-    (void)file_tree_enter(&walk, AT_FDCWD, path);
-    for (struct file_tree_entry entry; file_tree_next(&walk, &entry);) {
-        if (S_ISDIR(entry.status.st_mode)) {
-            (void)file_tree_enter(&walk, entry.parent, entry.name);
-        } else {
-            bytes += (uint64_t)entry.status.st_size;
-        }
-    }
-    return bytes;
-}
-
 /* With `prepares`, also creates the directory, measures it, and consumes FULL_MARK. The field
  * "lacking_bytes" assumes that a backup which has run out of space needs as much again. */
 static int describe_repository(const char *path, uint64_t reserve_bytes, bool prepares)
@@ -360,7 +391,7 @@ static int describe_repository(const char *path, uint64_t reserve_bytes, bool pr
     (void)snprintf(file, sizeof(file), "%s/" FULL_MARK, path);
     /* The directory may be a mount point. */
     const char *disk = access(BACKUP_COPIES_DIR, F_OK) == 0 ? BACKUP_COPIES_DIR : ".";
-    const int64_t spare = spare_bytes(disk, reserve_bytes);
+    const int64_t spare = spare_bytes(AT_FDCWD, disk, reserve_bytes);
     struct stat mark = {0};
     const bool is_full = (prepares && stat(file, &mark) == 0 && unlink(file) == 0) || spare <= 0;
     if (prepares && !exists) {
@@ -373,7 +404,7 @@ static int describe_repository(const char *path, uint64_t reserve_bytes, bool pr
     (void)printf("{\"exists\": %s, \"is_full\": %s, \"lacking_bytes\": %lld, \"bytes\": %llu}",
                  exists ? "true" : "false", is_full ? "true" : "false",
                  (long long)mark.st_size + (spare < 0 ? -spare : 0),
-                 (unsigned long long)(prepares ? repository_bytes(path) : 0));
+                 (unsigned long long)(prepares ? directory_bytes(AT_FDCWD, path) : 0));
     return CLIENT_OK;
 }
 
@@ -391,7 +422,9 @@ int backups_serve_copies(int argc, char **argv)
     const char *action = argv[2];
     (void)snprintf(path, sizeof(path), BACKUP_COPIES_DIR "/%llu", (unsigned long long)id);
     if (strcmp(action, "serve") == 0) {
-        return chdir(path) == 0 ? serve_sftp(reserve_bytes) : CLIENT_FAILED;
+        const int data_dir = open(".", FILE_TREE_DIR_FLAGS);
+        return data_dir >= 0 && chdir(path) == 0 ? serve_sftp(data_dir, reserve_bytes)
+                                                 : CLIENT_FAILED;
     }
     if (strcmp(action, "remove") == 0) {
         return file_tree_remove(BACKUP_COPIES_DIR, &note) == ERR_OK && puts("{}") >= 0

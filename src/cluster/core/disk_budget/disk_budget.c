@@ -2,6 +2,7 @@
 #include "disk_budget/disk_budget.h"
 
 #include "disk_budget/inode_budget.h"
+#include "disk_budget/log_budget.h"
 
 enum {
     ENOUGH_PART = 32, /* A use that must free space frees an extra 1/ENOUGH_PART of the reserve. */
@@ -67,6 +68,15 @@ uint64_t budget_min_free_for_backups(uint64_t total_bytes, uint64_t reserve_byte
     const uint64_t share = total_bytes / 10 < most ? total_bytes / 10 : most;
     const uint64_t least = budget_warning_bytes(total_bytes, reserve_bytes) + reserve_bytes;
     return share > least ? share : least;
+}
+
+uint64_t budget_limit_for_logs(uint64_t unused_bytes, uint64_t total_bytes, uint64_t reserve_bytes)
+{
+    const uint64_t most =
+        free_after_allowance(unused_bytes, min_free_bytes(BUDGET_LOGS, reserve_bytes), 0);
+    const uint64_t least = most - (free_after_allowance(most, UINT64_C(1) << 30, 0) / 2);
+    return free_after_allowance(most, budget_min_free_for_backups(total_bytes, reserve_bytes),
+                                least);
 }
 
 uint64_t budget_inode_reserve(uint64_t inodes)

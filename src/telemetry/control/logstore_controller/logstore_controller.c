@@ -6,6 +6,7 @@
 #include "cluster_clock/cluster_clock.h"
 #include "deletion/deletion_row.h"
 #include "disk_budget/inode_budget.h"
+#include "disk_budget/log_budget.h"
 #include "level/level.h"
 #include "logstore_controller/logstore_controller_evictions.h"
 #include "logstore_controller/logstore_controller_priv.h"
@@ -295,12 +296,9 @@ static uint64_t total_disk_limit(const struct logstore_controller *logs,
     if (fs == NULL) {
         return limit;
     }
-    /* On a full disk, the budget's deficit (`owes`) equals the space that must stay free. */
-    struct disk_budget_bytes_to_free of_full_disk = {0};
-    budget_see(&of_full_disk, 0, status->room.reserve_bytes);
-    const uint64_t stays = of_full_disk.owes[BUDGET_LOGS];
     const uint64_t all = used + ((uint64_t)fs->f_bavail * fs->f_frsize);
-    return min_u64(limit, all > stays ? all - stays : 0);
+    return min_u64(limit, budget_limit_for_logs(all, (uint64_t)fs->f_blocks * fs->f_frsize,
+                                                status->room.reserve_bytes));
 }
 
 /* The share of metrics does not depend on the volume of logs. Logs get what metrics do not use. */

@@ -1,4 +1,5 @@
 /* One disk for all: who owes what, in which order. */
+#include "disk_budget/log_budget.h"
 #include "test.h"
 
 #include "disk_budget/disk_budget.h"
@@ -79,6 +80,16 @@ static void backups_stop_before_the_warning(void **state)
     assert_int_equal(budget_min_free_for_backups(1000 * mib, 128 * mib), 384 * mib);
 }
 
+static void logs_leave_space_for_backups_but_keep_a_share(void **state)
+{
+    (void)state;
+    const uint64_t mib = UINT64_C(1) << 20;
+    assert_int_equal(budget_limit_for_logs(10256 * mib, 20000 * mib, 128 * mib), 8000 * mib);
+    assert_int_equal(budget_limit_for_logs(2280 * mib, 20000 * mib, 128 * mib), 1524 * mib);
+    assert_int_equal(budget_limit_for_logs(756 * mib, 20000 * mib, 128 * mib), 500 * mib);
+    assert_int_equal(budget_limit_for_logs(100 * mib, 20000 * mib, 128 * mib), 0);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -87,6 +98,7 @@ int main(void)
         cmocka_unit_test(a_needed_release_fits_when_publishes_are_rejected),
         cmocka_unit_test(the_warning_comes_early_on_a_large_disk_and_never_after_two_reserves),
         cmocka_unit_test(backups_stop_before_the_warning),
+        cmocka_unit_test(logs_leave_space_for_backups_but_keep_a_share),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,0 +1,12 @@
+/* The share of the disk budget (disk_budget.h) for logs and metrics. */
+#ifndef DISK_BUDGET_LOG_BUDGET_H
+#define DISK_BUDGET_LOG_BUDGET_H
+
+#include <stdint.h>
+
+/* Returns how much logs and metrics may store, if `unused_bytes` would be free without them. They
+ * leave space for taking, verifying and restoring backups, but give up at most half of what they
+ * could store beyond 1 GiB. */
+uint64_t budget_limit_for_logs(uint64_t unused_bytes, uint64_t total_bytes, uint64_t reserve_bytes);
+
+#endif
