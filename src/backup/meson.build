@@ -1,6 +1,7 @@
 # The modules of backup: scheduled backups, their verification, and restores.
 modules = [
   'core/backup_record',
+  'core/backup_script',
   'control/backup_scheduler',
   'cli/archive_backup',
   'cli/state_backup',

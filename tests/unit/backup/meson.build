@@ -1,4 +1,5 @@
 # Unit tests of backup. tests/unit/meson.build describes the table.
 rows = [
   {'layer': 'core', 'names': ['backup_record']},
+  {'layer': 'cli', 'names': ['backup_script']},
 ]

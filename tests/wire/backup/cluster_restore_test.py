@@ -29,11 +29,15 @@ def protections() -> dict[str, Any]:
 def a_restore_refuses_a_machine_with_user_data() -> None:
     site.flotilla("secret", "set", "notes/pin", given="4711")
     site.deploy("notes", listen="none", run="exec sleep 9999", volumes=["notes"], env={"PIN": "secret:notes/pin"},
-                place={"require": ["node=first", "disk=ssd"]})
+                place={"require": ["node=first", "disk=ssd"]},
+                backup={"dump": "echo rows; cat $VOLUME_NOTES/file || true", "restore": "tail -n 1 | grep -v wrecked"})
     site.deploy("cache", listen="none", run="exec sleep 9999", volumes=["cache"], backup={"skip": True})
     site.flotilla("exec", "notes", "--", "sh", "-c", "echo saved >$VOLUME_NOTES/file")
     site.operator.sh("cp .config/flotilla/backup-*.key backup.key")
     expect(site.flotilla("backups", "now"), "is complete")
+    site.flotilla("exec", "notes", "--", "sh", "-c", "cd $VOLUME_NOTES; echo wrecked >file")
+    site.flotilla("backups", "now")
+    expect(site.flotilla("backups", "verify", "notes", expected=1), "volume notes: failed")
     before.update(protections())
     expect(restore(site.machines[0].destination, "--yes", expected=1), "needs machines without user data", "nothing was changed")
 
@@ -45,7 +49,7 @@ def a_machine_that_cluster_up_has_made_becomes_the_old_cluster() -> None:
     site.flotilla("cluster", "up", new.destination, "--from", "/usr/local/bin/flotilla", "--acme-directory", site.pebble.directory,
                   "--acme-ca", "acme-ca.pem")
     expect(restore(new.destination, expected=1), "OLD CLUSTER ARE OFF", "add --yes")
-    expect(restore(new.destination, "--yes"), "Restored the cluster as of", 'through the context "m1"', "cache: starts empty")
+    expect(restore(new.destination, "--yes"), "Restored the cluster as of", 'through the context "m1"', "cache: starts empty", "has failed verification")
     check(protections() == before, f"{protections()} differs from {before}")
     check(site.flotilla("exec", "notes", "--", "sh", "-c", "cat $VOLUME_NOTES/file; echo $PIN") == "saved\n4711\n", "the data is not back")
     expect(site.flotilla("exec", "cache", "--", "echo", "running"), "running")

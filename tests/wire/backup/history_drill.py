@@ -1,31 +1,58 @@
 #!/usr/bin/env python3
 """Changes that could hide or delete the last good backup. Usage: history_drill.py PROGRAM. Needs root."""
 
+import json
 import pathlib
+import shutil
 import sys
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / "lib"))
-from offsite_rig import KEY, deploy, expect  # noqa: E402
+from offsite_rig import KEY, LOCATION, deploy, expect  # noqa: E402
 from rig import check, wait_until  # noqa: E402
 from verify_test import run_story, service_names, sites, start_site  # noqa: E402
 
 NOTES: dict[str, object] = {"name": "notes", "listen": "none", "volumes": ["notes"], "run": "exec sleep 9999"}
 
 
-def a_verified_copy_stays_until_an_off_site_backup_passes() -> None:
+def listed() -> set[str]:
+    return {line.split()[0] for line in sites[0].flotilla("backups list").splitlines() if " complete " in line}
+
+
+def copies_stay_until_their_retention_ends_and_an_off_site_backup_passes() -> None:
     site = start_site()
     copies = site.lib / "flotilla/backup-copies"
     deploy(site, **NOTES)
-    for line in ("backups schedule --cron @yearly", "backups now", "backups verify"):
-        site.flotilla(line)
+    site.flotilla("exec notes -- sh -c 'echo first >$VOLUME_NOTES/a'")
+    site.flotilla("backups schedule --cron @yearly")
+    wait_until("the first backup", lambda: site.api("/v1/flotilla/offsite")["succeeded"], 300, 0.2)
+    first, = listed()
     site.serve_repository()
     site.sh(f"rm {KEY}")
-    site.create_repository()
+    key = json.loads(site.create_repository())
     site.take_scheduled_backup()
-    check(copies.exists(), "the only verified backup was removed")
+    check(first in listed(), "a restore point was deleted")
+    site.flotilla(f"backups verify --backup {first}")
+    site.on("env", f"RESTIC_PASSWORD={key['password']}", "restic", "--no-cache", "-r", site.home.parent / "vault/files/repository", "backup",
+            "--tag", "flotilla-verified,volume:notes,backup:0ther000", "/etc/passwd")  # as by another cluster
+    site.take_scheduled_backup("--keep 1")
+    expect(site.flotilla(f"backups get notes a --backup {first}"), "first")
     site.flotilla("backups verify")
     site.flotilla("backups now")
     check(not copies.exists(), "the copies stay")
+
+
+def the_backups_of_a_replaced_repository_stay_available() -> None:
+    site = sites[0]
+    before = listed()
+    site.sh(f"rm {KEY}")
+    site.flotilla(f"offsite init {KEY} {LOCATION}2 --ssh-key ssh-key --known-hosts hosts")
+    site.take_scheduled_backup("--keep 14")
+    for _ in range(5):  # as many as the versions of a secret that are kept
+        site.flotilla("backups schedule")
+    check(before < listed(), "the earlier backups are not listed")
+    expect(site.flotilla(f"backups get notes a --backup {min(before)}"), "first")
+    shutil.rmtree(site.home.parent / "vault/files/repository")
+    expect(site.flotilla("backups list 2>&1"), "the earlier repository")
 
 
 def a_restore_needs_an_id_if_the_newest_backup_is_of_a_new_volume() -> None:
@@ -47,4 +74,5 @@ def a_restore_needs_an_id_if_the_newest_backup_is_of_a_new_volume() -> None:
 
 
 if __name__ == "__main__":
-    sys.exit(run_story([a_verified_copy_stays_until_an_off_site_backup_passes, a_restore_needs_an_id_if_the_newest_backup_is_of_a_new_volume]))
+    sys.exit(run_story([copies_stay_until_their_retention_ends_and_an_off_site_backup_passes, the_backups_of_a_replaced_repository_stay_available,
+                        a_restore_needs_an_id_if_the_newest_backup_is_of_a_new_volume]))

@@ -45,11 +45,11 @@ tags = args[args.index("--tag") + 1].split(",") if "--tag" in args else []
 (home / "priority").write_text(f"{os.nice(0)} {open('/proc/self/oom_score_adj').read()}")
 if args[0] == "backup":
     name = os.urandom(4).hex()
-    (home / name).write_bytes(sys.stdin.buffer.read() if "--stdin" in args else pathlib.Path("index.json").read_bytes())
+    (home / name).write_bytes(sys.stdin.buffer.read() if "--stdin" in args else pathlib.Path("index.json" if args[-1] == "." else args[-1]).read_bytes())
     snapshots.append({"id": name, "short_id": name, "tags": tags, "time": (home / "time").read_text()})
     print(json.dumps({"snapshot_id": name}))
 elif args[0] == "snapshots":
-    print(json.dumps([one for one in snapshots if tags[0] in one["tags"]]))
+    print(json.dumps([one for one in snapshots if set(args) & set(one["tags"])]))
 elif args[0] == "dump":
     sys.stdout.buffer.write((home / args[-2]).read_bytes())
 elif args[0] == "forget":
@@ -116,7 +116,7 @@ def a_restore_brings_back_dumps_files_and_busy_sqlite_databases() -> None:
         fill(site, "shop", "sqlite3 db 'create table orders(n); insert into orders values (42)'; echo original >key; mkdir -p media/empty; "
                            f"head -c 5000000 /dev/urandom >media/large; echo a >media/{'n' * 150}; ln media/n* media/hard; ln -s large media/soft; "
                            "chmod 640 media/large; touch -d 2020-01-01 media/large media")
-        serve(site, "odd", {"dump": 'echo loaded', "restore": 'test -z "$(ls "$VOLUME_ODD")" && cat >"$VOLUME_ODD/rows" && false | cat'})
+        serve(site, "odd", {"dump": 'echo loaded', "restore": 'test -z "$(ls "$VOLUME_ODD")" && cat >"$VOLUME_ODD/rows" && yes | head -1'})
         fill(site, "odd", "echo torn >rows; echo kept >upload")
         serve(site, "bank", {}, f"exec /usr/bin/python3 -c '{BANK}'")
         wait_until("the accounts exist", lambda: "filled" in in_volume(site, "bank", "ls"), 60, 0.1)
@@ -153,7 +153,9 @@ def only_what_a_dump_evidently_replaces_is_left_out() -> None:
         for name, (backup, files) in services.items():
             serve(site, name, backup)
             fill(site, name, files)
-        expect(repository.back_up(), "volume skipped: left out", "volume bare: the PostgreSQL database at . was copied as it is")
+        deploy(site, name="writer", listen="none", volumes=["chat:rooms"], run="exec sleep 9999", dir="fake", shareable_volumes=["chat"])
+        deploy(site, name="reader", listen="none", volumes=["chat"], run="exec sleep 9999", backup={"skip": True}, shareable_volumes=["chat"])
+        expect(repository.back_up(), "volume chat: stored", "volume skipped: left out", "volume bare: the PostgreSQL database at . was copied as it is")
         for name, has_live_files in ("dumped", False), ("covered", False), ("bare", True), ("two", True), ("corrupt", True), ("plain", False):
             part = repository.newest_part(name)
             archive = (repository.home / part.get("files", part)["snapshot"]).read_bytes()
@@ -165,9 +167,10 @@ def only_what_a_dump_evidently_replaces_is_left_out() -> None:
 
 def a_dump_fails_if_any_stage_fails_or_it_has_no_data() -> None:
     commands = {"piped": "(echo half; false) | gzip", "simple": "cd / && cat /etc/passwd 'no|file' 2>&1 |\n grep -v x | gzip || exit 1",
+                "commented": "# nightly\nsh -c 'echo half; exit 3' | grep -v OWNER | gzip\necho done >&2",
                 **{name: f"true | {name}" for name in ("gzip", "zstd", "xz", "bzip2", "lz4") if shutil.which(name)}}
     harmless = "yes | head -1 && yes OK | grep -q OK && echo x | grep -v x | cat"
-    good = {"good": f"false | cat; {harmless} && echo 'a|b' | gzip", "script": "if seq 999999 | grep -q 1; then echo row; fi"}
+    good = {"good": f"ls /none | cat; {harmless} && echo 'a|b' | gzip", "script": "if seq 999999 | grep -q 1; then echo row; fi"}
     with machine() as site:
         repository = FakeRepository(site)
         for name, command in {**commands, **good}.items():
@@ -205,9 +208,44 @@ def the_retention_counts_days_and_keeps_the_backups_that_matter() -> None:
         check(repository.backups() == [verified, failed[4], newest], f"these stay: {repository.backups()}")
         check(sum("flotilla-part" in one["tags"] for one in repository.snapshots()) == 3, repository.snapshots())
 
+        site.flotilla("stop db")
+        wait_until("the service has stopped", lambda: not site.api("/v1/fleet/volumes")["volumes"][0]["services"][0]["running"], 60, 0.1)
+        take(9, "--keep 1")
+        check(failed[4] in repository.backups(), "a backup of the stopped service has ended the hold of the larger dump")
+
+
+def a_restore_avoids_data_that_has_failed_verification() -> None:
+    with machine() as site:
+        repository = FakeRepository(site)
+        serve(site, "db", {"dump": 'cat "$VOLUME_DB/rows"', "restore": 'gunzip | cat >"$VOLUME_DB/rows"', "covers": ".",
+                           "verify": 'test "$(cat "$VOLUME_DB/rows")" = order | cat'})
+        serve(site, "other", {})
+
+        def backups(line: str, expected: int = 0) -> str:
+            return str(site.sh(f'PATH="$PWD/fake:$PATH" flotilla backups {line} --key {KEY} 2>&1', expected))
+
+        def take(day: int, command: str, expected: int = 0) -> str:
+            fill(site, "db", command)
+            fill(site, "other", f"echo {day} >day")
+            repository.back_up(day, "--keep 9", expected)
+            return repository.backups()[-1]
+
+        unloadable = take(1, "echo plain >rows")
+        expect(backups("verify db", 1), "backup.restore of db has failed")
+        expect(backups("get db --dump", 1), "no other backup of volume db is usable")
+        good = take(2, "echo order | gzip >rows")
+        take(3, "echo wrecked | gzip >rows")
+        expect(backups("verify db", 1), "backup.verify of db has failed")
+        take(4, "rm rows", 1)  # takes over the data that has failed
+        check(backups("list").count("db (failed verification)") == 3, backups("list"))
+        expect(backups("restore db other --yes"), f"Using backup {good}")
+        check(in_volume(site, "db", "cat rows") + in_volume(site, "other", "cat day") == "order\n4\n", "other data was restored")
+        expect(backups(f"restore db --yes --backup {unloadable}", 1), "has failed verification", "backup.restore of db has failed")
+
 
 if __name__ == "__main__":
     missing = missing_requirement() or (None if shutil.which("sqlite3") else "needs sqlite3")
     sys.exit(skip_all(missing) if missing else run_cases([
         a_restore_brings_back_dumps_files_and_busy_sqlite_databases, only_what_a_dump_evidently_replaces_is_left_out,
-        a_dump_fails_if_any_stage_fails_or_it_has_no_data, the_retention_counts_days_and_keeps_the_backups_that_matter]))
+        a_dump_fails_if_any_stage_fails_or_it_has_no_data, the_retention_counts_days_and_keeps_the_backups_that_matter,
+        a_restore_avoids_data_that_has_failed_verification]))

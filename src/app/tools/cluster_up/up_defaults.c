@@ -255,8 +255,8 @@ static int set_backups(struct up *up)
         return CLIENT_OK;
     }
     if (up_has(status, "repository", BACKUP_CLUSTER_LOCATION)) {
-        up_print("The off-site repository replaces the copies on the machines. Those are removed "
-                 "when it has a good backup.");
+        up_print("New backups go to the off-site repository. The copies on the machines stay until "
+                 "their retention ends.");
         return set_offsite_backups(up, status);
     }
     const char *present =

@@ -109,7 +109,16 @@ static enum verification_result check_backup(struct verification *v)
 
 static enum verification_result choose_and_check_backup(struct verification *v)
 {
+    const json_t *scheduled = v->o.repository;
+    const bool is_offsite = !offsite_is_cluster_location(&v->o);
+    const char *newest = v->id;
     if (offsite_select_backup(&v->o, v->o.cluster_id, &v->name, 1, &v->id) != CLIENT_OK) {
+        return VERIFICATION_NOT_VERIFIED;
+    }
+    /* A backup in a former location says nothing about an unreachable repository. */
+    if (is_offsite && v->o.repository != scheduled && v->o.options->backup == NULL &&
+        strcmp(v->id, newest) != 0) {
+        (void)client_fail(v->o.client, CLIENT_FAILED, "the newest backup is unavailable");
         return VERIFICATION_NOT_VERIFIED;
     }
     const enum verification_result result = check_backup(v);
@@ -148,11 +157,11 @@ static const char *print_errors(struct offsite_command_context *o, int errors)
 }
 
 /* A mark takes a lock in the repository, which would keep a backup from deleting old ones. */
-static int mark_between_backups(struct verification *v)
+static int mark_between_backups(struct verification *v, bool has_passed)
 {
     const int lock = open(client_text(v->o.node, "lock_file"), O_RDONLY | O_CLOEXEC);
     (void)flock(lock, LOCK_EX);
-    const int code = offsite_mark_verified(&v->o, v->index, v->name);
+    const int code = offsite_mark_verified(&v->o, v->id, v->index, v->name, has_passed);
     if (lock >= 0) {
         (void)close(lock);
     }
@@ -189,7 +198,9 @@ static int verify_volume(struct offsite_command_context *o, const json_t *volume
                              .caveat = ""};
     const char *reason = "";
     const enum verification_result result = verify_capturing_errors(&v, &reason);
-    const int code = result == VERIFICATION_PASSED ? mark_between_backups(&v) : CLIENT_FAILED;
+    const bool is_marked = result != VERIFICATION_NOT_VERIFIED &&
+                           mark_between_backups(&v, result == VERIFICATION_PASSED) == CLIENT_OK;
+    const int code = is_marked && result == VERIFICATION_PASSED ? CLIENT_OK : CLIENT_FAILED;
     offsite_print("volume %s: %s%s%s", v.name, PRINTED[result], reason[0] != '\0' ? ": " : "",
                   reason);
     const json_t *last = json_object_get(json_object_get(volume, "backup"), "verification");

@@ -188,7 +188,8 @@ static enum verification_result load_and_query(struct scratch_copy *s)
 {
     struct offsite_command_context *o = s->o;
     const json_t *backup = json_object_get(json_object_get(s->loader.release, "file"), "backup");
-    struct offsite_child_process_spec query = command_in_copy(s, client_text(backup, "verify"));
+    struct offsite_child_process_spec query =
+        offsite_service_command_spec(o, s->loader.name, client_text(backup, "verify"), true);
     const struct offsite_child_process_spec is_alive = command_in_copy(s, ":");
     const char *restore =
         client_text(cli_fleet_field_is_truthy(backup, "restore") ? backup : s->part, "restore");

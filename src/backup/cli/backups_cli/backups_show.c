@@ -76,26 +76,16 @@ int backups_show_status(const struct cli_work *work)
     return code;
 }
 
-static bool is_verified(const json_t *marks, const json_t *backup, const char *volume)
-{
-    JSON_IN_FOREACH (mark, marks) {
-        if (cli_fleet_field_is(backup, "short_id", offsite_tag_value(mark, "backup:")) &&
-            strcmp(offsite_tag_value(mark, "volume:"), volume) == 0) {
-            return true;
-        }
-    }
-    return false;
-}
-
-static const char *volumes_of(struct offsite_command_context *o, const json_t *backup,
-                              const json_t *marks)
+static const char *volumes_of(struct offsite_command_context *o, const json_t *backup)
 {
     const char *names = "";
     JSON_IN_FOREACH (tag, json_object_get(backup, "tags")) {
         if (bytes_has_prefix(json_in_text(tag), BYTES_LITERAL(OFFSITE_VOLUME_TAG))) {
             const char *name = json_string_value(tag) + strlen(OFFSITE_VOLUME_TAG);
             names = offsite_sprintf(o, "%s, %s%s", names, name,
-                                    is_verified(marks, backup, name) ? " (verified)" : "");
+                                    offsite_has_failed(backup, name) ? " (failed verification)"
+                                    : offsite_mark_of(backup, name) != NULL ? " (verified)"
+                                                                            : "");
         }
     }
     return names[0] != '\0' ? names + 2 : "-";
@@ -104,16 +94,18 @@ static const char *volumes_of(struct offsite_command_context *o, const json_t *b
 static int add_backups_of_repository(struct offsite_command_context *o, void *grid)
 {
     json_t *backups = NULL;
-    json_t *marks = NULL;
     CLIENT_TRY(offsite_list_snapshots_by_tag(o, OFFSITE_TAG, &backups));
-    CLIENT_TRY(offsite_list_snapshots_by_tag(o, OFFSITE_MARK_TAG, &marks));
     JSON_IN_FOREACH (backup, backups) {
         grid_cell(grid, "%s", client_text(backup, "short_id"));
         grid_cell(grid, "%s", offsite_format_age(o, client_text(backup, "time")));
         grid_cell(grid, "%s", offsite_has_tag(backup, "incomplete") ? "incomplete" : "complete");
-        grid_cell(grid, "%s", offsite_is_cluster_location(o) ? offsite_where(o) : "off-site");
+        grid_cell(grid, "%s",
+                  offsite_is_cluster_location(o) ||
+                          json_object_get(o->repository, "replaced") != NULL
+                      ? offsite_where(o)
+                      : "off-site");
         grid_cell(grid, "%s", offsite_cluster_of(backup));
-        grid_cell(grid, "%s", volumes_of(o, backup, marks));
+        grid_cell(grid, "%s", volumes_of(o, backup));
     }
     return CLIENT_OK;
 }
@@ -123,6 +115,11 @@ int backups_list(struct offsite_command_context *o)
     static const char *const HEADINGS[] = {"BACKUP", "FINISHED", "STATE",
                                            "WHERE",  "CLUSTER",  "VOLUMES"};
     struct grid grid;
+    json_t *listing = NULL;
+    if (o->node != NULL) {
+        CLIENT_TRY(offsite_api_get_json(o, CLI_VOLUMES, &listing));
+    }
+    o->volumes = json_object_get(listing, "volumes");
     grid_init(&grid, COUNT_OF(HEADINGS), HEADINGS);
     const int code = offsite_for_each_repository(o, add_backups_of_repository, &grid);
     CLIENT_TRY(cli_print_grid(o->work, &grid));

@@ -567,6 +567,24 @@ static int finish_restore(const struct cluster_restore *r)
     return CLIENT_OK;
 }
 
+/* One bad volume must neither take the whole cluster back in time, nor prevent its restore. */
+static int read_index(struct cluster_restore *r, const char *id, bool avoids_failed)
+{
+    CLIENT_TRY(offsite_read_backup_index(r->o, id, &r->index));
+    if (!avoids_failed) {
+        return CLIENT_OK;
+    }
+    json_t *parts = json_object_get(r->index, "volumes");
+    CLIENT_TRY(offsite_annotate_parts(r->o, r->index));
+    OFFSITE_FOREACH_KEY (at, parts) {
+        const char *name = json_object_iter_key(at);
+        if (offsite_avoid_failed_part(r->o, parts, &name, 1) != CLIENT_OK) {
+            offsite_print("Volume %s gets the data that has failed verification.", name);
+        }
+    }
+    return CLIENT_OK;
+}
+
 static int open_journal(struct cluster_restore *r)
 {
     struct offsite_command_context *o = r->o;
@@ -583,12 +601,12 @@ static int open_journal(struct cluster_restore *r)
         }
         CLIENT_TRY(cli_confirm(o->work, "Resume the unfinished restore of backup %s?", id));
         offsite_print("Resuming the restore of backup %s.", id);
-        return offsite_read_backup_index(o, id, &r->index);
+        return read_index(r, id, json_is_true(json_object_get(r->journal, "avoids_failed")));
     }
     CLIENT_TRY(r->machine->check_is_empty(r->machine, o));
     const char *id = NULL;
     CLIENT_TRY(offsite_choose_backup(o, NULL, &id));
-    CLIENT_TRY(offsite_read_backup_index(o, id, &r->index));
+    CLIENT_TRY(read_index(r, id, true));
     offsite_print("Backup %s is from %s.\n"
                   "The restore starts its services and jobs, so the old cluster must be gone. To "
                   "test a backup, use flotilla offsite verify.",
@@ -607,6 +625,7 @@ static int open_journal(struct cluster_restore *r)
                   "node", (json_int_t)(configured != 0 ? configured : client_number(first, "id")),
                   "done", "stopped", "placement", "members", json_object_get(r->index, "members"),
                   "nodes", json_object_get(r->index, "nodes")));
+    (void)json_object_set(r->journal, "avoids_failed", json_boolean(o->options->backup == NULL));
     return CLIENT_OK;
 }
 

@@ -92,6 +92,8 @@ int offsite_put_schedule(struct offsite_command_context *o, json_t *settings)
     for (size_t i = 0; i < COUNT_OF(FIELDS); i++) {
         (void)json_object_set(value, FIELDS[i], json_object_get(settings, FIELDS[i]));
     }
+    /* The cluster keeps only a few versions of the schedule, so each carries these forward. */
+    (void)json_object_set(value, "earlier", o->earlier);
     /* An unchanged value would not be stored again, and would therefore start no backup. */
     (void)json_object_set_new(value, "time", json_string(offsite_format_current_time(o)));
     CLIENT_TRY(client_do(o->client, HTTP1_METHOD_PUT, BYTES_LITERAL(SCHEDULE_TARGET),
@@ -157,10 +159,13 @@ static void warn_of_weaker_schedule(const struct offsite_command_context *o, con
                           schedule);
     }
     if (strcmp(repository, BACKUP_CLUSTER_LOCATION) == 0 && !offsite_is_cluster_location(o)) {
-        offsite_print("The off-site repository replaces the copies on the nodes. Those are removed "
-                      "when it has a good backup.");
+        offsite_print("New backups go to the off-site repository. The copies on the nodes stay "
+                      "until their retention ends.");
     } else if (repository[0] != '\0' && strcmp(repository, location) != 0) {
-        (void)client_fail(o->client, CLIENT_OK, "warning: backups no longer go to %s", repository);
+        (void)client_fail(o->client, CLIENT_OK,
+                          "warning: backups no longer go to %s. Its backups stay listed until "
+                          "their retention ends, and are not deleted",
+                          repository);
     }
 }
 
@@ -227,7 +232,8 @@ int offsite_unschedule(const struct cli_work *work)
     CLIENT_TRY(cli_confirm(work, "Stop taking scheduled backups?"));
     CLIENT_TRY(client_do(&work->client, HTTP1_METHOD_DELETE, BYTES_LITERAL(SCHEDULE_TARGET),
                          bytes_of(NULL, 0)));
-    cli_report_removal(work, "Removed the schedule. The repository keeps its backups.");
+    cli_report_removal(work, "Removed the schedule. The repository keeps its backups. Those that "
+                             "are off-site now require --key FILE.");
     return CLIENT_OK;
 }
 

@@ -20,7 +20,7 @@
  *
  *   files        of a dump: the PART with the volume's other files, and "before_load" if the
  *                service file says which those are
- *   shrunk_from  of a dump: {"backup", "bytes", "time"} of an earlier, much larger dump
+ *   shrunk_from  {"backup", "bytes", "time"} of an earlier, much larger dump
  *   padded       true for a tar archive with padding (offsite_archive.c)
  *   sqlite       the paths of the SQLite databases that were copied consistently
  *   unsafe       [{"system", "path"}] of the databases whose files were copied as they were
@@ -43,12 +43,15 @@
 #define OFFSITE_TAG              "flotilla"
 #define OFFSITE_PART_TAG         "flotilla-part"
 #define OFFSITE_MARK_TAG         "flotilla-verified"
+#define OFFSITE_FAILED_TAG       "flotilla-failed"
 #define OFFSITE_SCHEDULE_DEFAULT "0 3 * * *"
 #define OFFSITE_PART_PATH        "/data"
 /* Main snapshots are ordered by the number after this tag, because a clock may have been wrong. */
 #define OFFSITE_SEQUENCE_TAG "sequence:"
 /* A main snapshot has this tag for each of its volumes, except in older backups. */
 #define OFFSITE_VOLUME_TAG "volume:"
+/* How long a backup is kept for a dump that has shrunk, or for a volume that is gone. */
+#define OFFSITE_HOLD_MS (30ULL * 24 * 3600 * 1000)
 /* The prefix of the temporary service that loads a dump. */
 #define OFFSITE_LOADER "restoring-"
 /* Iterates over a JSON object; `at` is for json_object_iter_key and json_object_iter_value. */
@@ -109,7 +112,9 @@ struct offsite_command_context {
     const char *const *args;
     size_t arg_count;
     json_t *repository; /* the contents of the repository file */
-    json_t *node; /* see struct backup_variables; NULL unless a node has started this command */
+    json_t *node;    /* see struct backup_variables; NULL unless a node has started this command */
+    json_t *earlier; /* the former off-site repositories whose retention lasts; may be NULL */
+    const json_t *volumes; /* the cluster's volumes, with their last verifications; may be NULL */
     const json_t
         *volume_names;      /* an object of the volumes that offsite_backup stores; NULL for all */
     const char *cluster_id; /* of the cluster that is being backed up */
@@ -208,14 +213,22 @@ const char *offsite_where(struct offsite_command_context *o);
 const char *offsite_copies_sftp_option(struct offsite_command_context *o);
 
 typedef int offsite_repository_fn(struct offsite_command_context *o, void *context);
-/* Calls `visit` for the off-site repository and for that of each reachable node, each with its own
- * context and private directory. Continues after a failure, and returns the first one. */
+/* Calls `visit` for the off-site repository, for that of each reachable node, and for the earlier
+ * ones. Continues after a failure, and returns the first one, except of an earlier repository. */
 int offsite_for_each_repository(struct offsite_command_context *o, offsite_repository_fn *visit,
                                 void *context);
 /* Like offsite_choose_backup, but among all repositories, and makes `o` use the chosen one. Without
  * --backup, the result has the newest data of all `count` volumes. `count` may be 0. */
 int offsite_select_backup(struct offsite_command_context *o, const char *own_cluster,
                           const char *const *volumes, size_t count, const char **ret_id);
+/* Gives each part of `index` that has failed verification the field "failed_in", with the ID of the
+ * backup's cluster, and every part the fields "backup" and "repository". */
+int offsite_annotate_parts(struct offsite_command_context *o, const json_t *index);
+/* If the annotated part of volumes[0] in `parts` has failed verification, replaces the parts of all
+ * `count` volumes with those of the newest backup in which none has failed. With --backup, only
+ * warns. Fails if there is no such backup. */
+int offsite_avoid_failed_part(struct offsite_command_context *o, json_t *parts,
+                              const char *const *volumes, size_t count);
 /* Runs offsite_backup for the off-site repository, or for each node's repository. */
 int offsite_back_up_to_location(struct offsite_command_context *o);
 
@@ -234,6 +247,9 @@ uint64_t offsite_sequence_of(const json_t *snapshot);
 /* Returns the repository's snapshots with the tag, newest first, as restic describes them. */
 int offsite_list_snapshots_by_tag(struct offsite_command_context *o, const char *tag,
                                   json_t **ret_list);
+/* Returns the newest mark (offsite_retention.c) for the volume in a listed backup, or NULL. */
+const json_t *offsite_mark_of(const json_t *backup, const char *volume);
+bool offsite_has_failed(const json_t *backup, const char *volume);
 bool offsite_has_tag(const json_t *snapshot, const char *tag);
 /* Returns the rest of the snapshot's tag that begins with `prefix`, or "". */
 const char *offsite_tag_value(const json_t *snapshot, const char *prefix);
@@ -306,8 +322,8 @@ int offsite_add_files_after_load(struct offsite_command_context *o, const char *
 
 /* ---- offsite_dump.c -------------------------------------------------------------------------- */
 
-/* Returns a child that runs a backup command in the service. With `checks_pipelines`, a pipeline
- * also fails if a stage before its last one fails. */
+/* Returns a child that runs a backup command in the service. With `checks_pipelines`, the command
+ * also fails if a stage of a pipeline fails. */
 struct offsite_child_process_spec offsite_service_command_spec(struct offsite_command_context *o,
                                                                const char *service,
                                                                const char *command,
@@ -318,17 +334,20 @@ int offsite_store_dump(struct offsite_command_context *o, const char *label, int
 
 /* ---- offsite_retention.c --------------------------------------------------------------------- */
 
-/* Records that the volume in the backup `index` has passed verification. The newest such backup of
- * each volume is not deleted. */
-int offsite_mark_verified(struct offsite_command_context *o, const json_t *index,
-                          const char *volume);
-/* Warns if the dump `part` is much smaller than the volume's part `previous`, which may be NULL.
+/* Records the result of verifying the volume in the backup `id`, whose `index` may be NULL. */
+int offsite_mark_verified(struct offsite_command_context *o, const char *id, const json_t *index,
+                          const char *volume, bool has_passed);
+/* Warns if `part` is a much smaller dump than the volume's part `previous`, which may be NULL.
  * The backup with the larger dump is then kept. */
 void offsite_note_shrunk_dump(struct offsite_command_context *o, const char *label, json_t *part,
                               const json_t *previous, const char *previous_backup);
 /* Applies the retention after the backup `id` has been stored with `index`. */
 int offsite_delete_old_backups(struct offsite_command_context *o, const json_t *index,
                                const char *id);
+/* Applies the retention to a repository that gets no more backups, as if it also had `successors`,
+ * the backups of the current repository. `index` is that of this cluster's newest one. */
+int offsite_expire_superseded(struct offsite_command_context *o, const json_t *successors,
+                              const json_t *index, bool *ret_is_empty);
 
 /* ---- offsite_volume.c ------------------------------------------------------------------------ */
 

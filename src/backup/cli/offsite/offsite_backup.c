@@ -256,38 +256,6 @@ static int store_volume_or_replica(struct offsite_command_context *o, const json
     return has_tried ? CLIENT_FAILED : store_volume(o, volume, part);
 }
 
-static bool mounts_read_only(const json_t *file, const char *volume)
-{
-    JSON_IN_FOREACH (entry, json_object_get(file, "volumes")) {
-        const char *text = json_string_value(entry);
-        if (bytes_eq_str(bytes_of(text, strcspn(text, ":/")), volume) &&
-            strstr(text, ":ro") == NULL) {
-            return false;
-        }
-    }
-    return true;
-}
-
-/* True if a service of the volume has `backup.skip`, and so has every other one that writes to
- * it. */
-static bool is_skipped(struct offsite_command_context *o, const json_t *volume)
-{
-    const char *name = client_text(volume, "name");
-    bool is_wanted = false;
-    bool has_skip = false;
-    JSON_IN_FOREACH (service, json_object_get(volume, "services")) {
-        json_t *release = NULL;
-        if (offsite_current_release(o, client_text(service, "name"), &release) != CLIENT_OK) {
-            return false;
-        }
-        const json_t *file = json_object_get(release, "file");
-        const bool skips = json_member_is_true(json_object_get(file, "backup"), "skip");
-        has_skip = has_skip || skips;
-        is_wanted = is_wanted || (!skips && !mounts_read_only(file, name));
-    }
-    return has_skip && !is_wanted;
-}
-
 /* Returns the index of this cluster's newest backup, or an empty object. */
 static json_t *read_previous_index(struct offsite_command_context *o)
 {
@@ -338,7 +306,12 @@ static void report_stored_volume(struct backup_run *run, const json_t *volume, j
                           client_text(database, "system"), client_text(database, "path"));
         }
     }
-    if (files != part) {
+    bool may_have_dumps =
+        files != part || json_array_size(json_object_get(volume, "services")) == 0;
+    JSON_IN_FOREACH (service, json_object_get(volume, "services")) {
+        may_have_dumps = may_have_dumps || !json_member_is_true(service, "running");
+    }
+    if (may_have_dumps) {
         const json_t *previous = volume_part_in_previous_backup(run, volume);
         offsite_note_shrunk_dump(run->o, label, part, previous, client_text(run->previous, "id"));
     }
@@ -383,7 +356,7 @@ static int back_up_volumes(struct backup_run *run, const json_t *volumes)
         if (!has_data_to_back_up(volume)) {
             continue; /* it was deleted, or has never had any data */
         }
-        if (is_skipped(o, volume)) {
+        if (cli_fleet_field_is(json_object_get(volume, "backup"), "state", "skipped")) {
             offsite_print("volume %s: left out because of backup.skip", name);
             (void)json_object_set(json_object_get(run->index, "skipped"), name, json_true());
             continue;

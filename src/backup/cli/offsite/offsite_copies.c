@@ -5,8 +5,7 @@
  *   1. All volumes of a node go to the same repository, so one backup has all volumes of a service.
  *   2. A volume that cannot be read stays with the repository that has its last backup, which keeps
  *      that data in each new backup.
- *   3. The copies are removed only after a complete off-site backup, and never while they have the
- *      only backup of a volume that has passed verification.
+ *   3. After a change to an off-site repository, each copy stays until its retention ends.
  *   4. Backups expire early only if no other node has space, and if that can make enough space. */
 #include "offsite/offsite.h"
 
@@ -105,8 +104,8 @@ static int enter_host(struct offsite_command_context *o, const json_t *host,
         o, json_pack("{s:s,s:s,s:O,s:O}", "repository", BACKUP_CLUSTER_LOCATION, "password",
                      copies_password(o), "node_id", json_object_get(host, "id"), "node",
                      json_object_get(host, "name")));
-    (void)json_object_update_missing(repository,
-                                     offsite_is_cluster_location(o) ? o->repository : NULL);
+    (void)json_object_update_missing(repository, o->repository);
+    (void)json_object_del(repository, "credentials");
     *ret_context = *o;
     ret_context->repository = repository;
     const char *dir = offsite_sprintf(o, "%s/%zu", o->dir, json_array_size(o->owned));
@@ -141,6 +140,16 @@ int offsite_for_each_repository(struct offsite_command_context *o, offsite_repos
             json_member_is_true(host, "exists") ? run_on_host(o, host, visit, context) : code;
         code = code != CLIENT_OK ? code : result;
     }
+    for (size_t i = 0; i < json_array_size(o->earlier); i++) {
+        struct offsite_command_context earlier = *o;
+        earlier.repository = json_array_get(o->earlier, i);
+        if (visit(&earlier, context) != CLIENT_OK) {
+            (void)client_fail(
+                o->client, CLIENT_OK,
+                "warning: the earlier repository %s is unavailable, and so are its backups",
+                offsite_where(&earlier));
+        }
+    }
     return code;
 }
 
@@ -149,6 +158,7 @@ int offsite_for_each_repository(struct offsite_command_context *o, offsite_repos
 struct backup_search {
     const char *const *volumes;
     size_t count;
+    bool avoids_failed;
     json_t *repository; /* of the best backup so far */
     const char *id;
     uint64_t time_ms;
@@ -166,9 +176,13 @@ static uint64_t time_of_wanted_data(struct offsite_command_context *o,
                    ? time_ms
                    : 0;
     }
+    const bool has_volume_tags =
+        offsite_is_cluster_location(o) || offsite_tag_value(backup, OFFSITE_VOLUME_TAG)[0] != '\0';
     for (size_t i = 0; i < search->count; i++) {
         const char *name = search->volumes[i];
-        if (!offsite_has_tag(backup, offsite_sprintf(o, OFFSITE_VOLUME_TAG "%s", name)) ||
+        if ((has_volume_tags &&
+             !offsite_has_tag(backup, offsite_sprintf(o, OFFSITE_VOLUME_TAG "%s", name))) ||
+            (search->avoids_failed && offsite_has_failed(backup, name)) ||
             (index == NULL &&
              offsite_read_backup_index(o, client_text(backup, "short_id"), &index) != CLIENT_OK)) {
             return 0;
@@ -183,6 +197,10 @@ static int search_repository(struct offsite_command_context *o, void *context)
 {
     struct backup_search *search = context;
     json_t *backups = NULL;
+    const uint64_t replaced_ms = cli_fleet_time_field(o->repository, "replaced");
+    if (replaced_ms > 0 && search->time_ms > replaced_ms) {
+        return CLIENT_OK; /* it has nothing newer, and may no longer respond */
+    }
     CLIENT_TRY(offsite_list_snapshots_by_tag(o, OFFSITE_TAG, &backups));
     JSON_IN_FOREACH (backup, backups) {
         /* An off-site repository may be shared with other clusters. */
@@ -206,7 +224,7 @@ int offsite_select_backup(struct offsite_command_context *o, const char *own_clu
 {
     struct backup_search search = {.volumes = volumes, .count = count};
     json_t *status = NULL;
-    if (copies_password(o)[0] == '\0' ||
+    if ((copies_password(o)[0] == '\0' && json_array_size(o->earlier) == 0) ||
         (o->options->cluster != NULL && !offsite_is_cluster_location(o))) {
         return offsite_choose_backup(o, own_cluster, ret_id);
     }
@@ -220,7 +238,7 @@ int offsite_select_backup(struct offsite_command_context *o, const char *own_clu
     /* A repository that cannot be read has printed its error, and another one may do. */
     (void)offsite_for_each_repository(o, search_repository, &search);
     if (search.id == NULL) {
-        (void)client_fail(o->client, CLIENT_FAILED, "no reachable node has %s",
+        (void)client_fail(o->client, CLIENT_FAILED, "no reachable node or repository has %s",
                           o->options->backup != NULL ? "the backup that --backup names"
                           : count == 0               ? "a backup"
                           : count == 1
@@ -230,6 +248,63 @@ int offsite_select_backup(struct offsite_command_context *o, const char *own_clu
     }
     o->repository = search.repository;
     *ret_id = search.id;
+    return CLIENT_OK;
+}
+
+int offsite_annotate_parts(struct offsite_command_context *o, const json_t *index)
+{
+    json_t *parts = json_object_get(index, "volumes");
+    json_t *backups = NULL;
+    const json_t *chosen = NULL;
+    CLIENT_TRY(offsite_list_snapshots_by_tag(o, OFFSITE_TAG, &backups));
+    JSON_IN_FOREACH (backup, backups) {
+        if (strncmp(client_text(backup, "id"), client_text(index, "id"), OFFSITE_ID_LEN) == 0) {
+            chosen = backup;
+        }
+    }
+    OFFSITE_FOREACH_KEY (at, parts) {
+        json_t *part = json_object_iter_value(at);
+        (void)json_object_set(part, "backup", json_object_get(index, "id"));
+        (void)json_object_set(part, "repository", o->repository);
+        (void)json_object_set(json_object_get(part, "files"), "repository", o->repository);
+        if (offsite_has_failed(chosen, json_object_iter_key(at))) {
+            (void)json_object_set_new(part, "failed_in", json_string(offsite_cluster_of(chosen)));
+        }
+    }
+    return CLIENT_OK;
+}
+
+int offsite_avoid_failed_part(struct offsite_command_context *o, json_t *parts,
+                              const char *const *volumes, size_t count)
+{
+    const json_t *failed = json_object_get(parts, volumes[0]);
+    struct backup_search search = {.volumes = volumes, .count = count, .avoids_failed = true};
+    struct offsite_command_context source = *o;
+    json_t *index = NULL;
+    source.cluster_id = json_string_value(json_object_get(failed, "failed_in"));
+    if (source.cluster_id == NULL) {
+        return CLIENT_OK;
+    }
+    (void)client_fail(o->client, CLIENT_OK,
+                      "warning: backup %s of volume %s has failed verification",
+                      client_text(failed, "backup"), volumes[0]);
+    if (o->options->backup != NULL) {
+        return CLIENT_OK;
+    }
+    (void)offsite_for_each_repository(&source, search_repository, &search);
+    if (search.id == NULL) {
+        return client_fail(o->client, CLIENT_FAILED, "no other backup of volume %s is usable",
+                           volumes[0]);
+    }
+    source.repository = search.repository;
+    CLIENT_TRY(offsite_read_backup_index(&source, search.id, &index));
+    CLIENT_TRY(offsite_annotate_parts(&source, index));
+    for (size_t i = 0; i < count; i++) {
+        json_t *part = json_object_get(json_object_get(index, "volumes"), volumes[i]);
+        offsite_print("Using backup %s from %s for volume %s instead.", search.id,
+                      offsite_format_age(o, client_text(part, "time")), volumes[i]);
+        (void)json_object_set(parts, volumes[i], part);
+    }
     return CLIENT_OK;
 }
 
@@ -469,51 +544,46 @@ static int back_up_to_nodes(struct offsite_command_context *o)
     return failed[0] == '\0' ? CLIENT_OK : fail_backup_to_nodes(o, failed + 2, started_ms);
 }
 
-/* The off-site repository is visited first, and takes the volumes that have passed there out of
- * `unproven`. Fails if a node's repository has a verified backup of a remaining volume. */
-static int compare_verified_volumes(struct offsite_command_context *o, void *unproven)
+struct copies_expiry {
+    json_t *successors;
+    json_t *index;
+    bool is_empty;
+};
+
+static int expire_copies_of_host(struct offsite_command_context *o, void *context)
 {
-    json_t *marks = NULL;
-    CLIENT_TRY(offsite_list_snapshots_by_tag(o, OFFSITE_MARK_TAG, &marks));
-    JSON_IN_FOREACH (mark, marks) {
-        const char *volume = offsite_tag_value(mark, "volume:");
-        if (json_object_del(unproven, volume) == 0 && offsite_is_cluster_location(o)) {
-            offsite_print("The copies on the nodes stay until an off-site backup of volume %s has "
-                          "passed flotilla backups verify.",
-                          volume);
-            return CLIENT_FAILED;
-        }
-    }
-    return CLIENT_OK;
+    struct copies_expiry *expiry = context;
+    const struct offsite_child_process_spec unlock =
+        offsite_restic_child_spec(o, OFFSITE_ARGS("unlock", "--quiet"));
+    (void)json_object_set(o->repository, "is_short_of_space", json_true()); /* do not repack */
+    CLIENT_TRY(offsite_run_child(o, &unlock));
+    return offsite_expire_superseded(o, expiry->successors, expiry->index, &expiry->is_empty);
 }
 
-static int check_copies_are_redundant(struct offsite_command_context *o)
+/* Runs after a complete off-site backup. The password stays while any node may have a copy. */
+static int expire_copies(struct offsite_command_context *o)
 {
-    json_t *unproven = offsite_keep_json_until_exit(o, json_object());
-    json_t *volumes = NULL;
-    CLIENT_TRY(offsite_api_get_json(o, CLI_VOLUMES, &volumes));
-    JSON_IN_FOREACH (volume, json_object_get(volumes, "volumes")) {
-        if (!cli_fleet_field_is(json_object_get(volume, "backup"), "state", "skipped")) {
-            (void)json_object_set(unproven, client_text(volume, "name"), json_true());
-        }
-    }
-    return offsite_for_each_repository(o, compare_verified_volumes, unproven);
-}
-
-/* If a node is unreachable, the password stays, and the next backup tries again. */
-static void remove_copies(struct offsite_command_context *o)
-{
+    struct copies_expiry expiry = {0};
     json_t *hosts = NULL;
-    bool has_all = false;
-    (void)list_hosts(o, &hosts, &has_all);
+    bool are_all_gone = false;
+    bool has_removed = false;
+    CLIENT_TRY(list_hosts(o, &hosts, &are_all_gone));
+    CLIENT_TRY(offsite_list_snapshots_by_tag(o, OFFSITE_TAG, &expiry.successors));
+    const json_t *newest = offsite_newest_of_cluster(expiry.successors, o->cluster_id);
+    CLIENT_TRY(offsite_read_backup_index(o, client_text(newest, "short_id"), &expiry.index));
     JSON_IN_FOREACH (host, hosts) {
-        has_all = request_of_host(o, host, "remove") != NULL && has_all;
+        if (json_member_is_true(host, "exists")) {
+            has_removed = run_on_host(o, host, expire_copies_of_host, &expiry) == CLIENT_OK &&
+                          expiry.is_empty && request_of_host(o, host, "remove") != NULL;
+            are_all_gone = are_all_gone && has_removed;
+        }
     }
-    if (has_all && client_do(o->client, HTTP1_METHOD_DELETE,
-                             BYTES_LITERAL(OFFSITE_SECRETS SECRET_STORE_COPIES_PATH),
-                             bytes_of(NULL, 0)) == CLIENT_OK) {
-        offsite_print("Removed the copies on the nodes, which the off-site backup replaces.");
+    if (!are_all_gone || !has_removed) {
+        return CLIENT_OK;
     }
+    offsite_print("The last copies on the nodes have expired.");
+    return client_do(o->client, HTTP1_METHOD_DELETE,
+                     BYTES_LITERAL(OFFSITE_SECRETS SECRET_STORE_COPIES_PATH), bytes_of(NULL, 0));
 }
 
 int offsite_back_up_to_location(struct offsite_command_context *o)
@@ -525,8 +595,8 @@ int offsite_back_up_to_location(struct offsite_command_context *o)
     }
     const int code = offsite_is_cluster_location(o) ? back_up_to_nodes(o) : offsite_backup(o);
     if (code == CLIENT_OK && !offsite_is_cluster_location(o) && copies_password(o)[0] != '\0' &&
-        check_copies_are_redundant(o) == CLIENT_OK) {
-        remove_copies(o);
+        client_number(o->repository, "keep") > 0) {
+        (void)expire_copies(o); /* the next backup tries again */
     }
     if (lock >= 0) {
         (void)close(lock);

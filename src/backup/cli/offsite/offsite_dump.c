@@ -1,13 +1,9 @@
-/* Runs a service's backup commands, notices a failure within a pipeline, and recognizes dumps
- * without data.
- *
- * The shell's option pipefail alone would break correct commands: a stage dies of SIGPIPE (status
- * 141) when head has read enough, and grep exits with 1 when it selects nothing. */
+/* Runs a service's backup commands, and recognizes dumps without data. */
 #include "offsite/offsite.h"
 
+#include "backup_script/backup_script.h"
+#include "bytes/buf_local.h"
 #include "file/file.h"
-
-#include <fnmatch.h>
 
 enum {
     DUMP_HEAD_BYTES = 512 /* a compressed stream without data is shorter */
@@ -22,86 +18,19 @@ struct dump_head {
     uint8_t data[DUMP_HEAD_BYTES];
 };
 
-/* Runs $1. Debian 12's /bin/sh lacks pipefail. The options of bash make it behave like that shell.
- */
-static const char PIPEFAIL_SCRIPT[] =
-    "if (set -o pipefail) 2>/dev/null; then exec /bin/sh -o pipefail -c \"$1\"; fi; "
-    "for bash in /bin/bash bash; do command -v $bash >/dev/null && "
-    "exec $bash --posix +B -O xpg_echo -o pipefail -c \"$1\"; done; "
-    "exec /bin/sh -c \"$1\"";
-
-static bool matches(const char *pattern, const char *text)
+static const char *wrap_pipelines(struct offsite_command_context *o, const char *service,
+                                  const char *command)
 {
-    return fnmatch(pattern, text, FNM_EXTMATCH) == 0;
-}
-
-/* Returns the length of the character, escape or quotation at `text`. */
-static size_t token_len(const char *text)
-{
-    size_t len = 1;
-    if (text[0] != '\'' && text[0] != '"') {
-        return text[0] == '\\' && text[1] != '\0' ? 2 : 1;
+    bool is_complete = false;
+    BUF_LOCAL(wrapped, SIZE_MAX);
+    CHECK_OK(backup_script_wrap(command, &wrapped, &is_complete));
+    if (!is_complete) {
+        (void)client_fail(o->client, CLIENT_OK,
+                          "warning: a backup command of %s has a pipeline whose stages cannot be "
+                          "checked: use POSIX syntax, and move the pipeline out of quotes",
+                          service);
     }
-    while (text[len] != '\0' && text[len] != text[0]) {
-        len += text[0] == '"' && text[len] == '\\' && text[len + 1] != '\0' ? 2 : 1;
-    }
-    return len + (text[len] != '\0');
-}
-
-static bool is_keyword(const char *text)
-{
-    static const char *const KEYWORDS[] = {"!", "{", "case", "for", "if", "until", "while"};
-    text += strspn(text, " \t\n");
-    for (size_t i = 0; i < COUNT_OF(KEYWORDS); i++) {
-        if (bytes_eq_str(bytes_of(text, strcspn(text, " \t\n")), KEYWORDS[i])) {
-            return true;
-        }
-    }
-    return false;
-}
-
-/* Returns a pattern of the statuses that are no failure of `stage`, whose output goes to `next`. */
-static const char *harmless_statuses(const char *stage, const char *next)
-{
-    return matches("*([[:space:]])?([ef])grep -*([[:alpha:]])q*", next) ? "*"
-           : matches("*([[:space:]])?([efz])grep *", stage)             ? "1|141"
-                                                                        : "141";
-}
-
-/* Returns the command with each stage before a pipe changed to succeed with a harmless status.
- * Returns NULL for a command that is more than a list of simple pipelines. */
-static const char *ignore_harmless_statuses(struct offsite_command_context *o, const char *command)
-{
-    const char *changed = "";
-    const char *stage = command;
-    for (const char *at = command; *at != '\0'; at += token_len(at)) {
-        const bool is_redirection = at > command && (at[-1] == '>' || at[-1] == '<');
-        if (strchr("(`#", *at) != NULL || (is_redirection && *at == '<') || is_keyword(stage) ||
-            (*at == '"' && memmem(at, token_len(at), "$(", 2) != NULL)) {
-            return NULL;
-        }
-        if (strchr("|&;\n", *at) == NULL || is_redirection) {
-            continue;
-        }
-        const int len = (int)(at - stage);
-        changed = at[0] == '|' && at[1] != '|' && len > 0
-                      ? offsite_sprintf(o, "%s { %.*s || case $? in %s) ;; *) false;; esac; } |",
-                                        changed, len, stage, harmless_statuses(stage, at + 1))
-                      : offsite_sprintf(o, "%s%.*s%c", changed, len, stage, *at);
-        stage = at + 1;
-    }
-    return offsite_sprintf(o, "%s%s", changed, stage);
-}
-
-/* Returns a form of the command that is safe with pipefail, or NULL. */
-static const char *adapt_to_pipefail(struct offsite_command_context *o, const char *command)
-{
-    const char *changed = ignore_harmless_statuses(o, command);
-    const bool may_have_harmless_failure =
-        matches("*[[:space:]|(`]@(?([efz])grep|head|read|yes)[[:space:]|)`]*",
-                offsite_sprintf(o, " %s ", command)) ||
-        matches("*[|]*([[:space:]])@(awk*exit|sed*[!a-z]q)*", command);
-    return changed != NULL || may_have_harmless_failure ? changed : command;
+    return offsite_sprintf(o, "%.*s", BYTES_PRINT(buf_bytes(&wrapped)));
 }
 
 struct offsite_child_process_spec offsite_service_command_spec(struct offsite_command_context *o,
@@ -111,13 +40,14 @@ struct offsite_child_process_spec offsite_service_command_spec(struct offsite_co
 {
     /* Without the slash, the name is ambiguous if several projects have it. */
     const char *exact = offsite_sprintf(o, "/%s", service);
-    const char *checked =
-        checks_pipelines && strchr(command, '|') != NULL ? adapt_to_pipefail(o, command) : NULL;
+    const char *checked = checks_pipelines && strchr(command, '|') != NULL
+                              ? wrap_pipelines(o, service, command)
+                              : NULL;
     return offsite_flotilla_child_spec(
         o,
-        checked != NULL
-            ? OFFSITE_ARGS("exec", exact, "--", "/bin/sh", "-c", PIPEFAIL_SCRIPT, "sh", checked)
-            : OFFSITE_ARGS("exec", exact, "--", "/bin/sh", "-c", command),
+        checked != NULL ? OFFSITE_ARGS("exec", exact, "--", "/bin/sh", "-c", BACKUP_SCRIPT_RUNNER,
+                                       "sh", checked, "/bin/sh", "/bin/bash", "bash")
+                        : OFFSITE_ARGS("exec", exact, "--", "/bin/sh", "-c", command),
         true);
 }
 

@@ -76,13 +76,6 @@ int offsite_prepare_loader(struct offsite_command_context *o, const char *prefix
     return CLIENT_OK;
 }
 
-int offsite_run_in_loader(struct offsite_command_context *o, const struct offsite_loader *loader,
-                          const char *command, struct offsite_child_process_spec child)
-{
-    child.argv = offsite_service_command_spec(o, loader->name, command, false).argv;
-    return offsite_run_child(o, &child);
-}
-
 static bool passes_in_loader(struct offsite_command_context *o, const struct offsite_loader *loader,
                              const char *command)
 {
@@ -158,6 +151,7 @@ int offsite_load_dump(struct offsite_command_context *o, const struct offsite_lo
     const char *command =
         client_text(cli_fleet_field_is_truthy(backup, "restore") ? backup : part, "restore");
     const struct offsite_child_process_spec child = {
+        .argv = offsite_service_command_spec(o, loader->name, command, true).argv,
         .input = open(o->dir, O_TMPFILE | O_RDWR | O_CLOEXEC, 0600),
         .activity = offsite_sprintf(o, "loading the dump of %s", label)};
     if (child.input < 0) {
@@ -165,8 +159,8 @@ int offsite_load_dump(struct offsite_command_context *o, const struct offsite_lo
                            strerrordesc_np(errno));
     }
     int code = offsite_fetch_part(o, label, part, child.input);
-    if (code == CLIENT_OK && (lseek(child.input, 0, SEEK_SET) != 0 ||
-                              offsite_run_in_loader(o, loader, command, child) != CLIENT_OK)) {
+    if (code == CLIENT_OK &&
+        (lseek(child.input, 0, SEEK_SET) != 0 || offsite_run_child(o, &child) != CLIENT_OK)) {
         code = client_fail(o->client, CLIENT_FAILED, "backup.restore of %s has failed",
                            loader->service);
     }

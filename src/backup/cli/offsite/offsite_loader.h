@@ -25,9 +25,6 @@ int offsite_prepare_loader(struct offsite_command_context *o, const char *prefix
                            const char *service, struct offsite_loader *ret_loader);
 /* Deploys the loader, and waits until it is ready and its database server is the final one. */
 int offsite_start_loader(struct offsite_command_context *o, const struct offsite_loader *loader);
-/* Runs a shell command in the loader, with the descriptors of `child`. Prints no error. */
-int offsite_run_in_loader(struct offsite_command_context *o, const struct offsite_loader *loader,
-                          const char *command, struct offsite_child_process_spec child);
 /* Downloads the dump of `part`, and passes it to the service's `backup.restore` in the loader. */
 int offsite_load_dump(struct offsite_command_context *o, const struct offsite_loader *loader,
                       const char *label, const json_t *part);

@@ -5,7 +5,11 @@
  * OFFSITE_CREDENTIALS, and the command line of ssh is built here from validated words. */
 #include "offsite/offsite.h"
 
+#include "crc/crc32c.h"
+#include "cron/cron.h"
 #include "file/file.h"
+#include "fleet_cli/fleet_cli.h"
+#include "loop/loop.h"
 #include "mem/mem.h"
 #include "process/process.h"
 
@@ -198,6 +202,36 @@ int offsite_require_remote(const struct offsite_command_context *o)
                              "may take it: use an sftp:, s3:, b2:, azure: or rest: repository");
 }
 
+/* True until an earlier repository's last backup would have expired under its own schedule. */
+static bool is_retained(const json_t *repository)
+{
+    const clk_ms now_ms = loop_wall_clock();
+    const clk_ms replaced_ms = cli_fleet_time_field(repository, "replaced");
+    clk_ms end_ms = replaced_ms;
+    for (uint64_t i = 0; i < client_number(repository, "keep") && end_ms > 0 && end_ms < now_ms;
+         i++) {
+        end_ms = cron_next_run(bytes_of_str(client_text(repository, "schedule")), end_ms);
+    }
+    return max_u64(end_ms, replaced_ms + OFFSITE_HOLD_MS) >= now_ms;
+}
+
+static int load_earlier_repositories(struct offsite_command_context *o)
+{
+    json_t *all = json_object_get(o->node, "earlier");
+    o->earlier = offsite_keep_json_until_exit(o, json_array());
+    OFFSITE_FOREACH_KEY (at, all) {
+        struct offsite_command_context earlier = *o;
+        earlier.repository = json_object_iter_value(at);
+        if (!offsite_is_cluster_location(&earlier) && is_retained(earlier.repository) &&
+            validate_repository(&earlier) == CLIENT_OK &&
+            offsite_require_remote(&earlier) == CLIENT_OK) {
+            CLIENT_TRY(offsite_write_ssh_files(&earlier));
+            (void)json_array_append(o->earlier, earlier.repository);
+        }
+    }
+    return CLIENT_OK;
+}
+
 int offsite_load_repository_file(struct offsite_command_context *o, const char *path)
 {
     const char *given = getenv(BACKUP_SCHEDULE_VARIABLE);
@@ -218,6 +252,7 @@ int offsite_load_repository_file(struct offsite_command_context *o, const char *
         o->node =
             offsite_keep_json_until_exit(o, json_copy(json_object_get(o->repository, "node")));
         (void)json_object_del(o->repository, "node");
+        CLIENT_TRY(load_earlier_repositories(o));
         /* Without a schedule, the nodes may still have copies. */
         if (json_object_get(o->repository, "repository") == NULL) {
             (void)json_object_set_new(o->repository, "repository",
@@ -233,13 +268,19 @@ int offsite_load_repository_file(struct offsite_command_context *o, const char *
 
 /* ---- running restic -------------------------------------------------------------------------- */
 
+/* Each repository has its own files. */
+static const char *ssh_file_path(struct offsite_command_context *o, const char *field)
+{
+    return offsite_sprintf(o, "%s/%s-%08x", o->dir, field,
+                           crc32c(0, location_of(o), strlen(location_of(o))));
+}
+
 int offsite_write_ssh_files(struct offsite_command_context *o)
 {
     static const char *const FIELDS[] = {"ssh_key", "known_hosts"};
     for (size_t i = 0; i < COUNT_OF(FIELDS) && is_sftp(o); i++) {
         const char *text = offsite_sprintf(o, "%s\n", client_text(o->repository, FIELDS[i]));
-        CLIENT_TRY(offsite_create_private_file(o, offsite_sprintf(o, "%s/%s", o->dir, FIELDS[i]),
-                                               bytes_of_str(text)));
+        CLIENT_TRY(offsite_create_private_file(o, ssh_file_path(o, FIELDS[i]), bytes_of_str(text)));
     }
     return CLIENT_OK;
 }
@@ -251,10 +292,11 @@ static const char *restic_sftp_command_option(struct offsite_command_context *o)
     CHECK(is_valid);
     return offsite_sprintf(
         o,
-        "--option=sftp.command=ssh -F /dev/null -i %s/ssh_key -o UserKnownHostsFile=%s/known_hosts "
+        "--option=sftp.command=ssh -F /dev/null -i %s -o UserKnownHostsFile=%s "
         "-o StrictHostKeyChecking=yes -o BatchMode=yes -o IdentitiesOnly=yes -o ConnectTimeout=30 "
         "-o ServerAliveInterval=30 -p %u -l %.*s -s -- %.*s sftp",
-        o->dir, o->dir, (unsigned)target.port, BYTES_PRINT(target.user), BYTES_PRINT(target.host));
+        ssh_file_path(o, "ssh_key"), ssh_file_path(o, "known_hosts"), (unsigned)target.port,
+        BYTES_PRINT(target.user), BYTES_PRINT(target.host));
 }
 
 static const char *percent_encoded_credential(struct offsite_command_context *o, const char *name)

@@ -2,7 +2,7 @@
 #include "offsite/offsite.h"
 
 #include "file/file.h"
-#include "json_in/json_in.h"
+#include "json_in/json_member.h"
 
 #include <errno.h>
 #include <fcntl.h>
@@ -119,27 +119,83 @@ static void note_successors(struct offsite_command_context *o, json_t *list,
     }
 }
 
+static void insert_by_age(json_t *sorted, json_t *snapshot)
+{
+    size_t at = 0;
+    while (at < json_array_size(sorted) &&
+           is_newer_snapshot(json_array_get(sorted, at), snapshot)) {
+        at++;
+    }
+    (void)json_array_insert(sorted, at, snapshot);
+}
+
+/* A failure has no mark if an older version has found it, or if the repository was full. */
+static void add_recorded_failures(struct offsite_command_context *o, json_t *marks)
+{
+    JSON_IN_FOREACH (volume, o->volumes) {
+        const json_t *last = json_object_get(json_object_get(volume, "backup"), "verification");
+        if (strcmp(client_text(last, "result"), "failed") == 0) {
+            json_t *mark =
+                json_pack("{s:s,s:[s,s+,s+]}", "time", client_text(last, "time"), "tags",
+                          OFFSITE_FAILED_TAG, OFFSITE_VOLUME_TAG, client_text(volume, "name"),
+                          "backup:", client_text(last, "id"));
+            insert_by_age(marks, offsite_keep_json_until_exit(o, mark));
+        }
+    }
+}
+
+/* A mark also applies to the incomplete backups that have taken over its part. */
+static void attach_marks(struct offsite_command_context *o, json_t *backups, const json_t *marks)
+{
+    for (size_t i = 0; i < json_array_size(marks); i++) {
+        json_t *mark = json_array_get(marks, i);
+        const char *part = offsite_sprintf(o, "part:%s", offsite_tag_value(mark, "part:"));
+        for (size_t k = 0; k < json_array_size(backups); k++) {
+            json_t *backup = json_array_get(backups, k);
+            if (offsite_has_tag(backup, part) ||
+                strcmp(client_text(backup, "short_id"), offsite_tag_value(mark, "backup:")) == 0) {
+                (void)json_array_append(json_member_get_or_add(backup, "marks", json_array), mark);
+            }
+        }
+    }
+}
+
+const json_t *offsite_mark_of(const json_t *backup, const char *volume)
+{
+    JSON_IN_FOREACH (mark, json_object_get(backup, "marks")) {
+        if (strcmp(offsite_tag_value(mark, OFFSITE_VOLUME_TAG), volume) == 0) {
+            return mark;
+        }
+    }
+    return NULL;
+}
+
+bool offsite_has_failed(const json_t *backup, const char *volume)
+{
+    return offsite_has_tag(offsite_mark_of(backup, volume), OFFSITE_FAILED_TAG);
+}
+
 int offsite_list_snapshots_by_tag(struct offsite_command_context *o, const char *tag,
                                   json_t **ret_list)
 {
     json_t *found = run_child_for_json_output(
-        o, offsite_restic_child_spec(o, OFFSITE_ARGS("snapshots", "--json", "--no-lock", "--tag",
-                                                     tag, "--tag", SUCCESSION_TAG)));
+        o,
+        offsite_restic_child_spec(o, OFFSITE_ARGS("snapshots", "--json", "--no-lock", "--tag", tag,
+                                                  "--tag", SUCCESSION_TAG, "--tag",
+                                                  OFFSITE_MARK_TAG, "--tag", OFFSITE_FAILED_TAG)));
     if (!json_is_array(found)) {
         return fail_restic(o, "list the backups");
     }
     json_t *tagged = offsite_keep_json_until_exit(o, json_array());
     json_t *successions = offsite_keep_json_until_exit(o, json_array());
+    json_t *marks = offsite_keep_json_until_exit(o, json_array());
     for (size_t i = 0; i < json_array_size(found); i++) {
         json_t *snapshot = json_array_get(found, i);
-        json_t *sorted = offsite_has_tag(snapshot, SUCCESSION_TAG) ? successions : tagged;
-        size_t at = 0;
-        while (at < json_array_size(sorted) &&
-               is_newer_snapshot(json_array_get(sorted, at), snapshot)) {
-            at++;
-        }
-        (void)json_array_insert(sorted, at, snapshot);
+        json_t *others = offsite_has_tag(snapshot, SUCCESSION_TAG) ? successions : marks;
+        insert_by_age(offsite_has_tag(snapshot, tag) ? tagged : others, snapshot);
     }
+    add_recorded_failures(o, marks);
+    attach_marks(o, tagged, marks);
     note_successors(o, tagged, successions);
     *ret_list = tagged;
     return CLIENT_OK;

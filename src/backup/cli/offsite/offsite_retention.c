@@ -6,10 +6,10 @@
  *     retries and extra backups do not shorten the history;
  *   - the last incomplete backup of each of N periods, unless it is older than all of those;
  *   - the newest backup of each volume that has passed verification;
- *   - the last backup before a dump became much smaller, for HOLD_MS.
+ *   - the last backup before a dump became much smaller, for OFFSITE_HOLD_MS.
  *
- * A *mark* is an empty snapshot that records a verification. A tag on the backup itself would
- * change the backup's ID. */
+ * A *mark* is an empty snapshot that records that a verification has passed or failed. A tag on the
+ * backup itself would change the backup's ID. */
 #include "offsite/offsite.h"
 
 #include "cron/cron.h"
@@ -19,16 +19,15 @@
 
 #include <unistd.h>
 
-/* How long a backup is kept for a dump that has shrunk, or for a volume that is gone. */
-#define HOLD_MS (30ULL * 24 * 3600 * 1000)
 /* A part that no backup names may belong to a backup in progress until it is this old. */
 #define ORPHAN_AGE_MS (7ULL * 24 * 3600 * 1000)
 
 struct retention {
     struct offsite_command_context *o;
-    const json_t *index; /* of the new backup */
-    json_t *backups;     /* of all clusters, newest first */
-    json_t *held;        /* the short IDs of the backups that stay regardless of age, as keys */
+    const json_t *index;      /* of the new backup */
+    json_t *backups;          /* of all clusters, newest first */
+    const json_t *successors; /* see offsite_expire_superseded; NULL in the current repository */
+    json_t *held; /* the short IDs of the backups that stay regardless of age, as keys */
     json_t *kept;
     json_t *expired;
     json_t *forgotten; /* the other snapshots to delete */
@@ -41,22 +40,25 @@ struct period_count {
     clk_ms last_period;
 };
 
-int offsite_mark_verified(struct offsite_command_context *o, const json_t *index,
-                          const char *volume)
+int offsite_mark_verified(struct offsite_command_context *o, const char *id, const json_t *index,
+                          const char *volume, bool has_passed)
 {
-    const char *tags = offsite_sprintf(o, OFFSITE_MARK_TAG ",volume:%s,backup:%.*s", volume,
-                                       OFFSITE_ID_LEN, client_text(index, "id"));
+    const json_t *part = json_object_get(json_object_get(index, "volumes"), volume);
+    const char *tags = offsite_sprintf(o, "%s,volume:%s,backup:%.*s,part:%s",
+                                       has_passed ? OFFSITE_MARK_TAG : OFFSITE_FAILED_TAG, volume,
+                                       OFFSITE_ID_LEN, id, client_text(part, "snapshot"));
     const char *path = offsite_sprintf(o, "%s/verified", o->dir);
-    const char *id = NULL;
+    const char *mark = NULL;
     (void)unlink(path);
     CLIENT_TRY(offsite_create_private_file(o, path, bytes_of_str(tags)));
     return offsite_run_restic_backup(
-        o, OFFSITE_ARGS("backup", "--json", "--quiet", "--tag", tags, "verified"), o->dir, &id);
+        o, OFFSITE_ARGS("backup", "--json", "--quiet", "--tag", tags, "verified"), o->dir, &mark);
 }
 
+/* Superseded copies on the nodes also expire if a recovery has changed the cluster's ID. */
 static bool is_own(const struct retention *r, const json_t *snapshot)
 {
-    return offsite_belongs_to(snapshot, r->o->cluster_id);
+    return r->successors != NULL || offsite_belongs_to(snapshot, r->o->cluster_id);
 }
 
 static bool is_older_than(const json_t *object, uint64_t age_ms)
@@ -66,41 +68,62 @@ static bool is_older_than(const json_t *object, uint64_t age_ms)
 }
 
 /* `seen` has the volumes for which a newer backup has passed. */
-static void hold_or_forget_mark(struct retention *r, json_t *mark, json_t *seen)
+static void hold_if_verified(struct retention *r, const json_t *backup, json_t *seen)
 {
-    const char *volume = offsite_tag_value(mark, "volume:");
-    const bool is_gone = json_object_get(json_object_get(r->index, "volumes"), volume) == NULL;
-    if (json_object_get(seen, volume) != NULL || (is_gone && is_older_than(mark, HOLD_MS))) {
-        (void)json_array_append(r->forgotten, mark);
-    } else {
-        (void)json_object_set(r->held, offsite_tag_value(mark, "backup:"), json_true());
-    }
-    (void)json_object_set(seen, volume, json_true());
-}
-
-static int hold_verified_backups(struct retention *r)
-{
-    json_t *seen = offsite_keep_json_until_exit(r->o, json_object());
-    json_t *marks = NULL;
-    CLIENT_TRY(offsite_list_snapshots_by_tag(r->o, OFFSITE_MARK_TAG, &marks));
-    JSON_IN_FOREACH (backup, r->backups) {
-        for (size_t i = 0; i < json_array_size(marks) && is_own(r, backup); i++) {
-            json_t *mark = json_array_get(marks, i);
-            if (cli_fleet_field_is(backup, "short_id", offsite_tag_value(mark, "backup:"))) {
-                hold_or_forget_mark(r, mark, seen);
-            }
+    JSON_IN_FOREACH (mark, json_object_get(backup, "marks")) {
+        const char *volume = offsite_tag_value(mark, OFFSITE_VOLUME_TAG);
+        const char *id = offsite_tag_value(mark, "backup:");
+        const bool is_gone = json_object_get(json_object_get(r->index, "volumes"), volume) == NULL;
+        if (!offsite_has_tag(mark, OFFSITE_MARK_TAG) ||
+            !cli_fleet_field_is(backup, "short_id", id)) {
+            continue;
+        }
+        if (json_object_get(seen, volume) == NULL &&
+            !(is_gone && is_older_than(mark, OFFSITE_HOLD_MS))) {
+            (void)json_object_set(r->held, id, json_true());
+        }
+        if (!offsite_has_failed(backup, volume)) {
+            (void)json_object_set(seen, volume, json_true());
         }
     }
-    return CLIENT_OK;
 }
 
-static void hold_backups_before_shrunk_dumps(struct retention *r)
+static void hold_verified_backups(struct retention *r)
 {
-    json_t *parts = json_object_get(r->index, "volumes");
-    for (void *at = json_object_iter(parts); at != NULL; at = json_object_iter_next(parts, at)) {
-        const json_t *larger = json_object_get(json_object_iter_value(at), "shrunk_from");
-        if (larger != NULL) {
-            (void)json_object_set(r->held, client_text(larger, "backup"), json_true());
+    json_t *seen = offsite_keep_json_until_exit(r->o, json_object());
+    JSON_IN_FOREACH (backup, r->successors) {
+        if (offsite_belongs_to(backup, r->o->cluster_id)) {
+            hold_if_verified(r, backup, seen);
+        }
+    }
+    JSON_IN_FOREACH (backup, r->backups) {
+        if (is_own(r, backup)) {
+            hold_if_verified(r, backup, seen);
+        }
+    }
+}
+
+static bool has_shrunk(const json_t *part, const json_t *larger)
+{
+    return offsite_is_dump(part) &&
+           client_number(part, "bytes") < client_number(larger, "bytes") / 10;
+}
+
+/* `index` is the newest one in the repository. Its backup stays too, since it records the holds. */
+static void hold_backups_before_shrunk_dumps(struct retention *r, const json_t *index)
+{
+    json_t *parts = json_object_get(index, "volumes");
+    OFFSITE_FOREACH_KEY (at, parts) {
+        const json_t *part = json_object_iter_value(at);
+        const json_t *current =
+            json_object_get(json_object_get(r->index, "volumes"), json_object_iter_key(at));
+        const json_t *larger = offsite_is_dump(part) && has_shrunk(current, part)
+                                   ? part
+                                   : json_object_get(part, "shrunk_from");
+        if (larger != NULL && !is_older_than(larger, OFFSITE_HOLD_MS)) {
+            (void)json_object_set(
+                r->held, client_text(json_object_get(part, "shrunk_from"), "backup"), json_true());
+            (void)json_object_set(r->held, client_text(index, "id"), json_true());
         }
     }
 }
@@ -115,9 +138,14 @@ void offsite_note_shrunk_dump(struct offsite_command_context *o, const char *lab
                          (json_int_t)client_number(previous, "bytes"), "time",
                          offsite_format_current_time(o)));
     }
-    if (client_number(part, "bytes") < client_number(larger, "bytes") / 10 &&
-        !is_older_than(larger, HOLD_MS)) {
+    if (is_older_than(larger, OFFSITE_HOLD_MS)) {
+        return;
+    }
+    /* The files of a stopped service pass the last dump on, to be compared with the next. */
+    if (!offsite_is_dump(part) || has_shrunk(part, larger)) {
         (void)json_object_set(part, "shrunk_from", larger);
+    }
+    if (has_shrunk(part, larger)) {
         (void)client_fail(
             o->client, CLIENT_OK,
             "warning: %s: the dump has shrunk from %s to %s. Backup %s has the larger "
@@ -144,6 +172,15 @@ static void select_expired(struct retention *r, const char *schedule, uint64_t k
 {
     struct period_count complete = {0};
     struct period_count incomplete = {0};
+    JSON_IN_FOREACH (backup, r->successors) {
+        /* The repository may also have been in use before the superseded one. */
+        if (offsite_belongs_to(backup, r->o->cluster_id) &&
+            !offsite_has_tag(backup, "incomplete") &&
+            cli_fleet_time_field(backup, "time") >
+                cli_fleet_time_field(json_array_get(r->backups, 0), "time")) {
+            (void)count_and_keep(&complete, backup, schedule, keep);
+        }
+    }
     for (size_t i = 0; i < json_array_size(r->backups); i++) {
         json_t *backup = json_array_get(r->backups, i);
         bool is_kept = true;
@@ -169,6 +206,25 @@ static bool is_part_of_any(struct retention *r, const json_t *part, const json_t
     return false;
 }
 
+/* A mark stays as long as any backup to which it applies. */
+static void forget_unused_marks(struct retention *r)
+{
+    json_t *unused = offsite_keep_json_until_exit(r->o, json_object());
+    JSON_IN_FOREACH (backup, r->expired) {
+        JSON_IN_FOREACH (mark, json_object_get(backup, "marks")) {
+            (void)json_object_set_new(unused, client_text(mark, "id"), json_deep_copy(mark));
+        }
+    }
+    JSON_IN_FOREACH (backup, r->kept) {
+        JSON_IN_FOREACH (mark, json_object_get(backup, "marks")) {
+            (void)json_object_del(unused, client_text(mark, "id"));
+        }
+    }
+    OFFSITE_FOREACH_KEY (at, unused) {
+        (void)json_array_append(r->forgotten, json_object_iter_value(at));
+    }
+}
+
 static int forget_expired(struct retention *r)
 {
     json_t *parts = NULL;
@@ -180,6 +236,7 @@ static int forget_expired(struct retention *r)
             (void)json_array_append(r->forgotten, part);
         }
     }
+    forget_unused_marks(r);
     offsite_print("Deleting old backups: %zu", json_array_size(r->expired));
     (void)json_array_extend(r->expired, r->forgotten);
     const char **args = offsite_alloc(r->o, (json_array_size(r->expired) + 4) * sizeof(*args));
@@ -195,27 +252,52 @@ static int forget_expired(struct retention *r)
     return offsite_run_child(r->o, &restic);
 }
 
+/* Needs the fields up to `held`. `newest` is the newest index in the repository. */
+static int apply_retention(struct retention *r, const json_t *newest)
+{
+    struct offsite_command_context *o = r->o;
+    const bool is_explicit = o->options->keep > 0;
+    r->kept = offsite_keep_json_until_exit(o, json_array());
+    r->expired = offsite_keep_json_until_exit(o, json_array());
+    r->forgotten = offsite_keep_json_until_exit(o, json_array());
+    hold_verified_backups(r);
+    hold_backups_before_shrunk_dumps(r, newest);
+    select_expired(r, is_explicit ? "" : client_text(o->repository, "schedule"),
+                   is_explicit ? o->options->keep : client_number(o->repository, "keep"));
+    return json_array_size(r->expired) == 0 ? CLIENT_OK : forget_expired(r);
+}
+
 int offsite_delete_old_backups(struct offsite_command_context *o, const json_t *index,
                                const char *id)
 {
-    const bool is_explicit = o->options->keep > 0;
-    const uint64_t keep = is_explicit ? o->options->keep : client_number(o->repository, "keep");
     struct retention r = {.o = o,
                           .index = index,
-                          .held = offsite_keep_json_until_exit(o, json_pack("{s:b}", id, true)),
-                          .kept = offsite_keep_json_until_exit(o, json_array()),
-                          .expired = offsite_keep_json_until_exit(o, json_array()),
-                          .forgotten = offsite_keep_json_until_exit(o, json_array())};
-    if (keep == 0) {
+                          .held = offsite_keep_json_until_exit(o, json_pack("{s:b}", id, true))};
+    if (o->options->keep == 0 && client_number(o->repository, "keep") == 0) {
         return CLIENT_OK;
     }
     CLIENT_TRY(offsite_list_snapshots_by_tag(o, OFFSITE_TAG, &r.backups));
-    CLIENT_TRY(hold_verified_backups(&r));
-    hold_backups_before_shrunk_dumps(&r);
-    select_expired(&r, is_explicit ? "" : client_text(o->repository, "schedule"), keep);
-    return json_array_size(r.expired) == 0 || forget_expired(&r) == CLIENT_OK
+    return apply_retention(&r, index) == CLIENT_OK
                ? CLIENT_OK
                : client_fail(o->client, CLIENT_FAILED,
                              "backup %s was stored, but restic could not delete the old backups",
                              id);
+}
+
+int offsite_expire_superseded(struct offsite_command_context *o, const json_t *successors,
+                              const json_t *index, bool *ret_is_empty)
+{
+    struct retention r = {.o = o,
+                          .index = index,
+                          .successors = successors,
+                          .held = offsite_keep_json_until_exit(o, json_object())};
+    json_t *newest = NULL;
+    CLIENT_TRY(offsite_list_snapshots_by_tag(o, OFFSITE_TAG, &r.backups));
+    if (json_array_size(r.backups) > 0) {
+        CLIENT_TRY(offsite_read_backup_index(
+            o, client_text(json_array_get(r.backups, 0), "short_id"), &newest));
+    }
+    CLIENT_TRY(apply_retention(&r, newest));
+    *ret_is_empty = json_array_size(r.kept) == 0;
+    return CLIENT_OK;
 }

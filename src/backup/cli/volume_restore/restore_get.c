@@ -128,6 +128,8 @@ int volume_restore_get(struct offsite_command_context *o)
         return cli_usage(o->work->call, "%s has several volumes: name one, such as %s", o->args[0],
                          json_object_iter_key(json_object_iter(names)));
     }
+    CLIENT_TRY(restore_avoid_failed_parts(
+        &plan, offsite_keep_json_until_exit(o, json_pack("{s:b}", name, true))));
     const json_t *part = restore_find_part(&plan, name);
     const char *label = offsite_sprintf(o, "volume %s", name);
     CLIENT_TRY(part != NULL ? CLIENT_OK : CLIENT_FAILED);

@@ -147,15 +147,14 @@ static int choose_parts_of_node(struct restore_plan *plan, json_t *names, uint64
             wanted[count++] = name;
         }
     }
+    source.volumes = json_object_get(plan->volumes, "volumes");
     CLIENT_TRY(offsite_select_backup(&source, cluster, wanted, count, &id));
     CLIENT_TRY(offsite_read_backup_index(&source, id, &index));
+    CLIENT_TRY(offsite_annotate_parts(&source, index));
     json_t *parts = json_object_get(index, "volumes");
     OFFSITE_FOREACH_KEY (at, parts) {
         json_t *part = json_object_iter_value(at);
         if (node_of(plan, json_object_iter_key(at)) == node) {
-            (void)json_object_set(part, "backup", json_object_get(index, "id"));
-            (void)json_object_set(part, "repository", source.repository);
-            (void)json_object_set(json_object_get(part, "files"), "repository", source.repository);
             (void)json_object_set(plan->parts, json_object_iter_key(at), part);
         }
     }
@@ -174,6 +173,39 @@ int restore_choose_parts(struct restore_plan *plan, json_t *names)
         if (json_object_get(visited, key) == NULL) {
             (void)json_object_set(visited, key, json_true());
             CLIENT_TRY(choose_parts_of_node(plan, names, node, client_text(status, "cluster_id")));
+        }
+    }
+    return CLIENT_OK;
+}
+
+/* The volumes of a service go back together, and unrelated volumes keep their newest data. */
+static int avoid_failed_part(const struct restore_plan *plan, const json_t *names, const char *name)
+{
+    struct offsite_command_context source = *plan->o;
+    const char **volumes = offsite_alloc(plan->o, json_object_size(names) * sizeof(*volumes));
+    json_t *related = new_object(plan->o);
+    size_t count = 0;
+    source.volumes = json_object_get(plan->volumes, "volumes");
+    volumes[count++] = name;
+    JSON_IN_FOREACH (service, json_object_get(cli_volume_find(plan->volumes, name), "services")) {
+        add_volumes_of_service(plan, client_text(service, "name"), related);
+    }
+    (void)json_object_del(related, name);
+    OFFSITE_FOREACH_KEY (at, related) {
+        const char *other = json_object_iter_key(at);
+        if (json_object_get(names, other) != NULL && json_object_get(plan->parts, other) != NULL) {
+            volumes[count++] = other;
+        }
+    }
+    return offsite_avoid_failed_part(&source, plan->parts, volumes, count);
+}
+
+int restore_avoid_failed_parts(const struct restore_plan *plan, json_t *names)
+{
+    OFFSITE_FOREACH_KEY (at, names) {
+        if (avoid_failed_part(plan, names, json_object_iter_key(at)) != CLIENT_OK) {
+            return client_next(CLIENT_FAILED, "pass --backup ID to use a backup that has failed, "
+                                              "or fix the cause and run flotilla backups verify");
         }
     }
     return CLIENT_OK;
@@ -364,6 +396,7 @@ int restore_select_in_place(struct restore_plan *plan, json_t *names, bool choos
     if (chooses_node) {
         add_connected_lost_volumes(plan, names);
     }
+    CLIENT_TRY(restore_avoid_failed_parts(plan, names));
     OFFSITE_FOREACH_KEY (at, names) {
         const char *name = json_object_iter_key(at);
         json_t *part = json_object_get(plan->parts, name);
@@ -428,6 +461,7 @@ int restore_select_other_service(struct restore_plan *plan, json_t *names)
     CLIENT_TRY(offsite_current_release(o, to.service, &release));
     const json_t *file = json_object_get(release, "file");
     plan->project = json_string_value(json_object_get(file, "project"));
+    CLIENT_TRY(restore_avoid_failed_parts(plan, names));
     OFFSITE_FOREACH_KEY (at, names) {
         const char *source = json_object_iter_key(at);
         json_t *part = restore_find_part(plan, source);
@@ -457,6 +491,7 @@ int restore_select_new_volume(struct restore_plan *plan, json_t *names)
     if (json_object_size(names) != 1) {
         return cli_usage(o->work->call, "--as needs one volume, such as %s", source);
     }
+    CLIENT_TRY(restore_avoid_failed_parts(plan, names));
     json_t *part = restore_find_part(plan, source);
     CLIENT_TRY(part != NULL ? CLIENT_OK : CLIENT_FAILED);
     if (offsite_is_dump(part)) {

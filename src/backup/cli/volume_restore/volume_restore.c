@@ -155,6 +155,7 @@ static int check_backup_after_removal(const struct restore_plan *plan, const cha
             cluster = offsite_cluster_of(backup);
         }
         if (earlier == NULL && offsite_belongs_to(backup, cluster) &&
+            !offsite_has_failed(backup, name) &&
             offsite_has_tag(backup, offsite_sprintf(o, OFFSITE_VOLUME_TAG "%s", name)) &&
             cli_fleet_time_field(backup, "time") < cli_fleet_time_field(part, "made")) {
             earlier = client_text(backup, "short_id");

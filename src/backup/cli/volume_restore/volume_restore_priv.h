@@ -25,6 +25,8 @@ int restore_resolve_argument(const struct restore_plan *plan, const char *argume
 int restore_resolve_lost_volumes(const struct restore_plan *plan, json_t *names);
 /* Fills the plan's `parts`. Each node's volumes get one backup, which may be in any repository. */
 int restore_choose_parts(struct restore_plan *plan, json_t *names);
+/* Replaces those parts of the volumes `names` that have failed verification with older ones. */
+int restore_avoid_failed_parts(const struct restore_plan *plan, json_t *names);
 /* Returns the volume's part, or prints an error and returns NULL. */
 json_t *restore_find_part(const struct restore_plan *plan, const char *name);
 /* Add the targets for restoring the volumes `names` in place, for --to, and for --as. */

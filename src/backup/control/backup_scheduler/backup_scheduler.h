@@ -37,8 +37,8 @@ ERR_CHECKED enum err backup_schedule_get(struct secret_manager *secrets, struct 
                                          json_t **ret_schedule, struct err_note *note);
 
 /* The variables with which a child process uses this node's API and the stored schedule. The
- * schedule, which may be empty, has the further object "node" with "secret_file", "lock_file" and
- * "copies_password". */
+ * schedule, which may be empty, has the further object "node" with "secret_file", "lock_file",
+ * "copies_password" and "earlier", which has the last schedule of each former location. */
 struct backup_variables {
     const char *list[4]; /* NAME=VALUE texts in `text`, and NULL */
     struct buf text;     /* the caller frees this, also after an error */
