@@ -243,8 +243,7 @@ enum err engine_peer_up(struct engine *engine, clk_ns now, const struct engine_h
         return err_note_set(note, ERR_BAD_INPUT, "node id %u is this node's own or out of range",
                             hello->node);
     }
-    if (hello->cluster_id != 0 && engine->cfg.cluster_id != 0 &&
-        hello->cluster_id != engine->cfg.cluster_id) {
+    if (engine_is_other_cluster(engine, hello->cluster_id)) {
         return err_note_set(note, ERR_MISMATCH,
                             "node %u belongs to cluster %016llx, this node to %016llx; clusters "
                             "cannot merge, so stop the wrong one",

@@ -28,6 +28,11 @@ enum {
 
 /* ---- birth ----------------------------------------------------------------------------------- */
 
+bool engine_is_other_cluster(const struct engine *engine, uint64_t cluster_id)
+{
+    return cluster_id != 0 && engine->cfg.cluster_id != 0 && cluster_id != engine->cfg.cluster_id;
+}
+
 void engine_boot_adopt(struct engine *engine, uint64_t cluster_id)
 {
     if (engine->cfg.cluster_id != 0 || cluster_id == 0) {
@@ -39,6 +44,12 @@ void engine_boot_adopt(struct engine *engine, uint64_t cluster_id)
         return;
     }
     engine->cfg.cluster_id = cluster_id;
+    /* A peer of another cluster has accepted this node's hello only because it named no cluster. */
+    for (uint32_t i = 0; i < engine->peers_seen_count; i++) {
+        if (engine_is_other_cluster(engine, engine->peers[engine->peers_seen[i]].cluster_id)) {
+            engine_peer_down(engine, engine->now, engine->peers_seen[i]);
+        }
+    }
 }
 
 static bool is_fresh(const struct engine *engine, struct raft_view *view)

@@ -468,6 +468,8 @@ struct engine_group *engine_group_next(const struct engine *engine,
  * first configuration to those of its members that lack it. */
 void engine_boot_turn(struct engine *engine);
 ERR_CHECKED enum err engine_boot_receive(struct engine *engine, struct reader *in);
+/* True if this node has a cluster, and `cluster_id` is neither that cluster nor 0. */
+bool engine_is_other_cluster(const struct engine *engine, uint64_t cluster_id);
 /* Joins the cluster `cluster_id` if this node has none yet. A node adopts the cluster of the first
  * peer whose log it accepts. */
 void engine_boot_adopt(struct engine *engine, uint64_t cluster_id);

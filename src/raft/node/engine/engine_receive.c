@@ -149,6 +149,9 @@ enum err engine_receive(struct engine *engine, clk_ns now, clk_ms cluster_ms, ra
     engine->now = now;
     engine->cluster_ms = cluster_ms;
     struct engine_peer *peer = &engine->peers[from];
+    if (engine_is_other_cluster(engine, peer->cluster_id)) {
+        return ERR_CLOSED; /* The next hello is rejected, with the reason. */
+    }
     if (!peer->up || !engine_level_fits(peer) || engine->failed) {
         return ERR_OK;
     }

@@ -345,7 +345,7 @@ static void open_frame(struct peers_conn *conn, uint8_t kind, struct bytes body)
     }
     enum err err = peers->env.frame(peers->env.self, peer->id, conn->link->channel, kind, body);
     if (err != ERR_OK) {
-        peers_conn_drop(conn, err == ERR_CLOSED ? "reconnecting to learn the new cluster's ID"
+        peers_conn_drop(conn, err == ERR_CLOSED ? "reconnecting to exchange cluster IDs"
                                                 : "received a malformed frame");
     }
 }

@@ -332,6 +332,24 @@ static void later_configuration_is_not_passed_on_as_the_founding_one(void **stat
     rig_free(rig);
 }
 
+/* The peer has accepted a hello without a cluster ID, so only this node can notice the mismatch. */
+static void a_peer_of_another_cluster_is_dropped_when_this_node_gets_its_cluster(void **state)
+{
+    (void)state;
+    struct rig *rig = rig_new();
+    assert_int_equal(rig_up(rig, 1, false), ERR_OK);
+    assert_int_equal(rig_up(rig, 3, true), ERR_OK);
+    struct writer w = frame_begin(rig, MESSAGE_BOOTSTRAP);
+    write_u64(&w, CLUSTER_ID + 1);
+    put_config(&rig->frame, false, 0);
+    assert_int_equal(frame_end(rig, 3), ERR_OK);
+    rig_settle(rig);
+    assert_int_equal(rig_append_change(rig, 4), ERR_CLOSED);
+    assert_false(engine_trusts(rig->engine, 1));
+    assert_true(engine_trusts(rig->engine, 3));
+    rig_free(rig);
+}
+
 /* A node that stored entries without a cluster ID would take them along into another cluster. */
 static void append_is_refused_until_a_hello_has_named_the_cluster(void **state)
 {
@@ -437,6 +455,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(founding_configuration_is_passed_on_after_a_restart),
         cmocka_unit_test(later_configuration_is_not_passed_on_as_the_founding_one),
+        cmocka_unit_test(a_peer_of_another_cluster_is_dropped_when_this_node_gets_its_cluster),
         cmocka_unit_test(append_is_refused_until_a_hello_has_named_the_cluster),
         cmocka_unit_test(founding_configuration_with_an_id_out_of_range_is_refused),
         cmocka_unit_test(appended_configuration_with_an_id_out_of_range_is_refused),
