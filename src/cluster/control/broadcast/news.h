@@ -48,6 +48,9 @@ enum news_topic {
     /* A sender's oldest telemetry was deleted for lack of disk space. Sent by the log store's
      * controller; see logstore_controller_evictions.h. */
     BROADCAST_EVICTED = 15,
+    /* Telemetry was lost with a corrupt file; see logstore_controller_evictions.h. */
+    BROADCAST_LOST_LOGS = 16,
+    BROADCAST_LOST_METRICS = 17,
     /* An alerting rule is firing. Sent by the nodes that evaluate it. The key is the rule's name,
      * and there is no value. */
     NEWS_ALERTS = 20,

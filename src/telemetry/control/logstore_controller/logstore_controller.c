@@ -437,6 +437,8 @@ static void on_periodic_update(struct loop_timer *timer)
     update_metric_store(logs);
     update_store_deletions(logs);
     broadcast_evictions(logs);
+    lost_ranges_broadcast(logs->controller.edge, BROADCAST_LOST_LOGS, logs->log_store.store);
+    lost_ranges_broadcast(logs->controller.edge, BROADCAST_LOST_METRICS, logs->metric_store.store);
     clk_ns pause = update_leaving_members(logs, &logs->node_status)
                        ? LOGSTORE_CONTROLLER_ROUND_AWAITED
                        : LOGSTORE_CONTROLLER_ROUND;

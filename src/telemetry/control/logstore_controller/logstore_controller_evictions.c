@@ -1,7 +1,6 @@
-/* Encodes and decodes the broadcast of evicted senders (logstore_controller_evictions.h). */
+/* Encodes and decodes the broadcasts of evicted and lost data (logstore_controller_evictions.h). */
 #include "logstore_controller/logstore_controller_evictions.h"
 
-#include "broadcast/news.h"
 #include "clk/clk_now.h"
 
 enum {
@@ -84,4 +83,53 @@ static void add_eviction_problem(void *context, const struct reported_eviction *
 void evictions_add_problems(struct node_edge *edge, struct problem_list *found)
 {
     evictions_each(edge, add_eviction_problem, found);
+}
+
+void lost_ranges_broadcast(struct node_edge *edge, enum news_topic topic,
+                           const struct logstore *store)
+{
+    struct logstore_time_range ranges[NEWS_VALUE_MAX / VALUE_BYTES];
+    uint8_t value[NEWS_VALUE_MAX];
+    const size_t count = logstore_lost_ranges(store, ranges, COUNT_OF(ranges));
+    for (size_t i = 0; i < count; i++) {
+        put_u64(value + (i * VALUE_BYTES), (uint64_t)ranges[i].oldest);
+        put_u64(value + (i * VALUE_BYTES) + 8, (uint64_t)ranges[i].newest);
+    }
+    if (count == 0) {
+        news_drop(edge, topic, BYTES_LITERAL(""));
+    } else { /* After ERR_FULL, the next call retries. */
+        CHECK_OK(err_ignore(
+            news_put(edge, topic, BYTES_LITERAL(""), bytes_of(value, count * VALUE_BYTES)),
+            ERR_FULL));
+    }
+}
+
+struct lost_range_search {
+    struct logstore_time_range wanted;
+    struct logstore_time_range lost;
+    raft_node_id node;
+};
+
+static void add_overlapping_losses(void *context, const struct news_fact *fact)
+{
+    struct lost_range_search *self = context;
+    for (struct reader from = reader_of(fact->value); reader_left(&from) >= VALUE_BYTES;) {
+        const int64_t oldest = (int64_t)read_u64(&from);
+        const int64_t newest = (int64_t)read_u64(&from);
+        if (oldest <= self->wanted.newest && newest >= self->wanted.oldest) {
+            self->node = fact->node;
+            self->lost.oldest = oldest < self->lost.oldest ? oldest : self->lost.oldest;
+            self->lost.newest = newest > self->lost.newest ? newest : self->lost.newest;
+        }
+    }
+}
+
+raft_node_id lost_ranges_find(struct node_edge *edge, enum news_topic topic,
+                              struct logstore_time_range times,
+                              struct logstore_time_range *ret_lost)
+{
+    struct lost_range_search search = {.wanted = times, .lost = {INT64_MAX, 0}};
+    news_each(edge, topic, add_overlapping_losses, &search);
+    *ret_lost = search.lost;
+    return search.node;
 }

@@ -3,10 +3,16 @@
  * A sender is one fact of the topic BROADCAST_EVICTED:
  *
  *   key   = abridged labels (sender.h)
- *   value = until i64 | at u64 */
+ *   value = until i64 | at u64
+ *
+ * The time ranges that a store has lost with deleted corrupt files are one fact without a key, of
+ * the topic BROADCAST_LOST_LOGS or BROADCAST_LOST_METRICS:
+ *
+ *   value = { oldest i64 | newest i64 } */
 #ifndef LOGSTORE_CONTROLLER_LOGSTORE_CONTROLLER_EVICTIONS_H
 #define LOGSTORE_CONTROLLER_LOGSTORE_CONTROLLER_EVICTIONS_H
 
+#include "broadcast/news.h"
 #include "logstore/logstore.h"
 #include "node/node.h"
 #include "problem/problem_list.h"
@@ -29,5 +35,13 @@ void evictions_broadcast(struct node_edge *edge, const struct logstore_evictions
 void evictions_each(struct node_edge *edge, eviction_visit_fn *visit, void *context);
 /* Adds a problem for each sender whose recent data some node is evicting. */
 void evictions_add_problems(struct node_edge *edge, struct problem_list *found);
+
+void lost_ranges_broadcast(struct node_edge *edge, enum news_topic topic,
+                           const struct logstore *store);
+/* Returns a reachable node that has lost data within `times`, or 0. `*ret_lost` then spans all such
+ * losses. */
+raft_node_id lost_ranges_find(struct node_edge *edge, enum news_topic topic,
+                              struct logstore_time_range times,
+                              struct logstore_time_range *ret_lost);
 
 #endif

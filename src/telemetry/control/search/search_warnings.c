@@ -11,8 +11,8 @@ enum {
     WARNING_BYTES_MAX = 384
 };
 
-static_assert(READ_PLAN_HOLDERS_MAX + 4 <= SEARCH_WARNINGS_MAX,
-              "members, voters, eviction, time and memory");
+static_assert(READ_PLAN_HOLDERS_MAX + 5 <= SEARCH_WARNINGS_MAX,
+              "members, voters, loss, eviction, time and memory");
 
 /* Adds a warning to the result, marks the result as partial, and returns a buffer of
  * WARNING_BYTES_MAX bytes for the warning's text. */
@@ -108,6 +108,37 @@ static void warn_about_members_and_quorum(struct search_coordinator_state *run, 
     }
 }
 
+/* Deleting a corrupt file is how an operator gets metric queries, and so alerts and releases, to
+ * work again. Their results therefore have the warning, but are not partial. */
+static void warn_about_deleted_files(struct search_coordinator_state *run, enum news_topic topic,
+                                     struct logstore_time_range times)
+{
+    struct node_edge *edge = run->searches->controller.edge;
+    struct logstore_time_range lost;
+    const raft_node_id node = lost_ranges_find(edge, topic, times, &lost);
+    if (node == 0) {
+        return;
+    }
+    struct search_result *result = &run->result;
+    const bool was_partial = result->is_partial;
+    char from[25];
+    char to[25];
+    text_utc((uint64_t)lost.oldest / CLK_MS(1), from);
+    text_utc((uint64_t)lost.newest / CLK_MS(1), to);
+    (void)snprintf(add_result_warning(run), WARNING_BYTES_MAX,
+                   "a corrupt file was deleted from node %s, and no replica was found: data from "
+                   "%s to %s may be missing",
+                   search_get_node_name(edge, node).text,
+                   lost.oldest > 0 ? from : "an unknown time", to);
+    if (run->must_be_complete) {
+        result->is_partial = was_partial;
+    } else { /* Callers quote the first warning as the cause of a partial result. */
+        const char *first = result->warnings[0];
+        result->warnings[0] = result->warnings[result->warning_count - 1];
+        result->warnings[result->warning_count - 1] = first;
+    }
+}
+
 /* Finds the newest eviction of data that a query selects. */
 struct eviction_search {
     const struct prepared_query *query;
@@ -181,6 +212,8 @@ void search_run_add_warnings(struct search_coordinator_state *run)
     run->result.is_partial = false;
     const struct search_time_range times = merger_query(run->merger)->times;
     warn_about_members_and_quorum(run, times.from, times.to);
+    warn_about_deleted_files(run, BROADCAST_LOST_LOGS,
+                             (struct logstore_time_range){times.from, times.to});
     warn_about_eviction(run);
     if (run->cut.by == ERR_TIMEOUT) {
         (void)snprintf(
@@ -207,6 +240,8 @@ void search_run_add_series_warnings(struct search_coordinator_state *run,
         run->members.holders[i].failure = found->failures[i];
     }
     warn_about_members_and_quorum(run, found->from, found->to);
+    warn_about_deleted_files(run, BROADCAST_LOST_METRICS,
+                             (struct logstore_time_range){found->from, found->to});
     if (found->evicted_until == 0) {
         return;
     }

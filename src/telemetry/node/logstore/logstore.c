@@ -183,6 +183,8 @@ void logstore_free(struct logstore *store)
     }
     disk_close(store->task.file);
     buf_done(&store->task.deletions);
+    buf_done(&store->task.losses);
+    mem_free(store->losses.files);
     buf_done(&store->seal_memory);
     buf_done(&store->purging.list);
     buf_done(&store->copies.closed);
@@ -212,6 +214,7 @@ clk_ns logstore_run_pending_work(struct logstore *store)
     if (store->now >= store->sweep_at) {
         store->sweep_at = store->now + SWEEP_EVERY;
         log_files_recheck_all_placements(store);
+        losses_expire(store);
     }
     if (store->now >= store->refuses_until) {
         store->refuses = ERR_OK;
@@ -308,8 +311,8 @@ void logstore_on_peer_message(struct logstore *store, raft_node_id from, struct 
 /* Returns the description of a unit for readers. The time range of a corrupt unit is widened: the
  * lost lines may have other timestamps than the remaining lines, and a search for those times must
  * also notice the corruption. A block whose header was read while it was intact keeps its range. */
-static struct logstore_file_info log_file_info_for_readers(const struct logstore *store,
-                                                           const struct stored_log_file *unit)
+struct logstore_file_info log_file_info_for_readers(const struct logstore *store,
+                                                    const struct stored_log_file *unit)
 {
     const struct log_file_replica local_copy = unit->placement.local;
     const int64_t ended = (int64_t)(CLK_MS(unit->placement.key.number >> LOGSTORE_TIME_SHIFT) +

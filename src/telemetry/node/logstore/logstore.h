@@ -138,6 +138,11 @@ struct logstore_evictions {
     struct logstore_sender_eviction senders[LOGSTORE_EVICTIONS_MAX];
 };
 
+struct logstore_time_range {
+    int64_t oldest; /* 0 if unknown */
+    int64_t newest;
+};
+
 /* The data that a query needs, and the nodes whose files it has read. */
 struct logstore_query_scope {
     int64_t from; /* timestamps, both inclusive */
@@ -245,6 +250,10 @@ ERR_CHECKED enum err logstore_open_log_file(const struct logstore *store,
                                             struct err_note *note);
 /* Returns the senders whose data this node has evicted. The list survives a restart. */
 const struct logstore_evictions *logstore_evictions(const struct logstore *store);
+/* Lists the time ranges of the corrupt files that were deleted from this node's disk and have no
+ * known replica, and returns their number. Beyond `capacity` (> 0), the oldest are joined. */
+size_t logstore_lost_ranges(const struct logstore *store, struct logstore_time_range *ret_ranges,
+                            size_t capacity);
 struct logs_status logstore_status(const struct logstore *store);
 struct logstore_counts logstore_get_counters(const struct logstore *store);
 

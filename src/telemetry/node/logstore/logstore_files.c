@@ -4,6 +4,7 @@
  * A unit's files are named NUMBER-ORIGIN.seg, .part and .new, with both numbers in hexadecimal. A
  * part is synced before it gets its final name, and that name is synced before the segment is
  * deleted. */
+#include "crc/crc32c.h"
 #include "logstore/logstore_priv.h"
 #include "mem/mem.h"
 #include "part/part_purge.h"
@@ -251,6 +252,15 @@ static enum err read_segment_content_summary(struct disk *disk, struct log_file_
 
 /* ---- loading at startup ---------------------------------------------------------------------- */
 
+struct reader files_read_checksummed(struct disk *disk, const char *name, struct buf *content)
+{
+    struct err_note ignored;
+    const bool is_intact =
+        disk_read_all(disk, name, content, &ignored) == ERR_OK && content->len > 4 &&
+        crc32c(0, content->data, content->len - 4) == get_u32(content->data + content->len - 4);
+    return reader_of(bytes_of(content->data, is_intact ? content->len - 4 : 0));
+}
+
 struct listed_file {
     struct log_file_id key;
     enum log_file_kind which;
@@ -341,6 +351,7 @@ enum err files_load_directory(struct logstore *store, struct err_note *note)
     }
     buf_done(&listed);
     evictions_load(store->disk, &store->eviction.list);
+    losses_load(store);
     if (store->cfg.holds_metrics) {
         compaction_load_links(store);
     }
@@ -536,6 +547,8 @@ static enum err dispatch_task(struct log_file_task *task)
         return env->make_disk(env->self, &task->disk, &task->note);
     case UNIT_TASK_MARK_MIGRATED:
         return migration_create_marker(task);
+    case UNIT_TASK_SAVE_LOSSES:
+        return losses_save(task);
     case UNIT_TASK_SEAL:
         return seal_segment_into_part(task);
     case UNIT_TASK_INSTALL:

@@ -306,6 +306,7 @@ static void apply_peer_replica_state(struct logstore *store, struct logstore_pee
     if (!reader_ok(from)) {
         return;
     }
+    losses_track_replica(store, key, copy);
     if (unit == NULL && copy.is_present && key.origin == store->cfg.storage_id) {
         store->is_overrun = store->is_overrun || store->unit_count >= TRACKED_UNITS_MAX;
         unit = store->unit_count < TRACKED_UNITS_MAX ? log_files_get_or_create(store, key) : NULL;

@@ -10,6 +10,7 @@
  *   logstore_compact.c merging the blocks of the metric store
  *   logstore_migrate.c moving samples from the log store to the metric store
  *   logstore_senders.c blocking work on senders: measuring a part, and the list of evictions
+ *   logstore_losses.c  the list of corrupt files, and the data that their deletion has lost
  *   logstore_put.c     the open segment, and the puts that wait for it
  *   logstore_forward.c puts that another node stores, because this node has no disk space
  *   logstore_peers.c   inventories and heartbeats; the status of each member
@@ -88,6 +89,7 @@ enum log_file_task_kind {
     UNIT_TASK_NONE,
     UNIT_TASK_CREATE_DIR,
     UNIT_TASK_MARK_MIGRATED,
+    UNIT_TASK_SAVE_LOSSES,
     UNIT_TASK_SEAL,
     UNIT_TASK_INSTALL, /* verifies and installs a part received from another node */
     UNIT_TASK_CHECK,
@@ -174,6 +176,7 @@ struct log_file_task {
     struct log_file_content_summary info; /* the file's state before the job; the job updates it */
     struct buf deletions; /* for UNIT_TASK_PURGE: a copy of the list, and its generation */
     uint32_t generation;
+    struct buf losses; /* the content that UNIT_TASK_SAVE_LOSSES writes */
     /* UNIT_TASK_MEASURE returns `shares`. UNIT_TASK_EVICT gets a copy, in which the senders to be
      * evicted have 0 bytes, and updates `evictions`, a copy of the store's list. */
     struct part_disk_usage_by_sender shares;
@@ -332,6 +335,20 @@ struct eviction_state {
     bool is_unsaved; /* UNIT_TASK_REMOVE must first store `list` */
 };
 
+struct corrupt_file {
+    struct log_file_id key;
+    struct logstore_time_range times;
+    uint32_t covers; /* an intact copy of this length has all of the file's data */
+    bool is_deleted; /* by someone other than the store */
+};
+
+struct loss_state {
+    struct corrupt_file *files; /* sorted by key */
+    size_t count;
+    bool is_unsaved;
+    clk_ns save_at;
+};
+
 struct merge_source {
     struct log_file_id key;
     uint32_t covers;
@@ -422,6 +439,7 @@ struct logstore {
     clk_ns scrub_at;
     struct purge_state purging;
     struct eviction_state eviction;
+    struct loss_state losses;
     struct compaction_state compaction;
     struct migration_state migration;
 
@@ -447,6 +465,8 @@ void logstore_encode_file_id(struct writer *to, struct log_file_id key);
 struct log_file_id logstore_decode_file_id(struct reader *from);
 void logstore_encode_replica_state(struct writer *to, struct log_file_replica copy);
 struct log_file_replica logstore_decode_replica_state(struct reader *from);
+struct logstore_file_info log_file_info_for_readers(const struct logstore *store,
+                                                    const struct stored_log_file *unit);
 
 /* ---- logstore_units.c ------------------------------------------------------------------------ */
 /* Returns the index of the first unit whose key is greater than or equal to `key`. */
@@ -491,6 +511,9 @@ enum err logstore_check_writable(const struct logstore *store);
 void log_files_run_eviction_and_placement(struct logstore *store);
 
 /* ---- logstore_files.c ------------------------------------------------------------------------ */
+/* Reads a file that ends with a CRC-32C into `content`, and returns a reader of the bytes before
+ * the checksum. A missing or corrupt file reads as empty. */
+struct reader files_read_checksummed(struct disk *disk, const char *name, struct buf *content);
 ERR_CHECKED enum err files_open(struct disk *disk, struct log_file_id key, enum log_file_kind which,
                                 struct disk_file **ret_file, struct err_note *note);
 /* Creates a file of a unit, replacing any file of that name that an earlier failure left behind. */
@@ -574,6 +597,19 @@ void migration_finish_copy(struct logstore *store, struct merge_source part, boo
 /* Queues UNIT_TASK_STRIP for the next part that needs it, if any. */
 void migration_strip_next_part(struct logstore *store);
 void migration_finish_strip(struct logstore *store, const struct log_file_task *task);
+
+/* ---- logstore_losses.c ----------------------------------------------------------------------- */
+/* Reads the stored list. Call it after the units are loaded. */
+void losses_load(struct logstore *store);
+/* Updates the list after the unit's local copy has changed from `was`. */
+void losses_track_local_file(struct logstore *store, const struct stored_log_file *unit,
+                             struct log_file_replica was);
+/* Forgets the loss of the unit `key` if `copy`, on any node, has its data. */
+void losses_track_replica(struct logstore *store, struct log_file_id key,
+                          struct log_file_replica copy);
+void losses_expire(struct logstore *store);
+void losses_encode(const struct loss_state *losses, struct buf *ret_content);
+ERR_CHECKED enum err losses_save(struct log_file_task *task);
 
 /* ---- logstore_senders.c ---------------------------------------------------------------------- */
 /* Returns the share of the sender `id`, or NULL. */

@@ -144,12 +144,8 @@ void evictions_add(struct logstore_evictions *list, struct bytes labels, int64_t
 void evictions_load(struct disk *disk, struct logstore_evictions *ret_list)
 {
     struct buf file;
-    struct err_note ignored;
     buf_init(&file, EVICTIONS_FILE_BYTES_MAX);
-    const bool is_intact = disk_read_all(disk, EVICTIONS_FILE, &file, &ignored) == ERR_OK &&
-                           file.len > 4 &&
-                           crc32c(0, file.data, file.len - 4) == get_u32(file.data + file.len - 4);
-    struct reader from = reader_of(bytes_of(file.data, is_intact ? file.len - 4 : 0));
+    struct reader from = files_read_checksummed(disk, EVICTIONS_FILE, &file);
     ret_list->count = 0;
     while (reader_ok(&from) && reader_left(&from) > 0) {
         const int64_t until = (int64_t)read_u64(&from);

@@ -108,6 +108,12 @@ static void on_task_done(struct job *job)
     if (task->kind == UNIT_TASK_MARK_MIGRATED) {
         store->migration.is_marked = task->err == ERR_OK;
         store->migration.mark_at = store->now + LOGSTORE_RETRY;
+    } else if (task->kind == UNIT_TASK_SAVE_LOSSES) {
+        if (task->err != ERR_OK) {
+            logstore_report_disk_error(store, &task->note);
+            store->losses.is_unsaved = true;
+            store->losses.save_at = store->now + LOGSTORE_PAUSE;
+        }
     } else if (unit == NULL && task->err == ERR_OK) {
         store->disk = task->disk;
         store->compaction.is_due = true;
@@ -145,6 +151,7 @@ static void start_task(struct logstore *store, struct stored_log_file *unit,
 {
     struct log_file_task *task = &store->task;
     buf_done(&task->deletions);
+    buf_done(&task->losses);
     mem_free(task->shares.list);
     mem_free(task->evictions);
     *task = (struct log_file_task){
@@ -164,6 +171,9 @@ static void start_task(struct logstore *store, struct stored_log_file *unit,
         CHECK_OK(buf_append(&task->deletions, buf_bytes(&store->purging.list)));
         task->generation = store->purging.generation;
     }
+    if (task->kind == UNIT_TASK_SAVE_LOSSES) {
+        losses_encode(&store->losses, &task->losses);
+    }
     if (task->kind == UNIT_TASK_EVICT) {
         eviction_choose_senders_for_part(store, task);
     }
@@ -174,6 +184,8 @@ static void start_task(struct logstore *store, struct stored_log_file *unit,
     if (store->env.run(store->env.self, &task->job) != ERR_OK) {
         task->kind = UNIT_TASK_NONE; /* A later call of logstore_run_pending_work retries. */
         task->file = NULL;
+    } else if (kind == UNIT_TASK_SAVE_LOSSES) {
+        store->losses.is_unsaved = false;
     } else if (unit != NULL) {
         list_remove(&unit->link);
         unit->file = NULL;
@@ -205,8 +217,14 @@ void log_file_tasks_start_next(struct logstore *store)
     if (store->task.kind == UNIT_TASK_NONE && store->now >= store->sealed_at + SEAL_MEMORY_KEPT) {
         buf_done(&store->seal_memory);
     }
-    if (store->task.kind != UNIT_TASK_NONE || store->is_stopping ||
-        store->now < store->tasks_resume_at) {
+    if (store->task.kind != UNIT_TASK_NONE || store->is_stopping) {
+        return;
+    }
+    if (store->losses.is_unsaved && store->now >= store->losses.save_at) {
+        start_task(store, NULL, UNIT_TASK_SAVE_LOSSES);
+        return;
+    }
+    if (store->now < store->tasks_resume_at) {
         return;
     }
     if (list_empty(&store->tasks)) {

@@ -123,6 +123,7 @@ void log_file_set_summary(struct logstore *store, struct stored_log_file *unit,
     unit->merged_into = was.covers == info.copy.covers ? unit->merged_into : 0;
     store->segment_bytes += bytes_of_segment(unit);
     store->unsealed += waits_for_seal(store, unit);
+    losses_track_local_file(store, unit, was);
     if (info.copy.is_damaged && !was.is_damaged) {
         log_event(LOG_LOGS_DAMAGED, "unit=%016llx-%016llx directory=%s",
                   (unsigned long long)unit->placement.key.number,

@@ -5,6 +5,7 @@ node_sources += files(
   'logstore_copies.c',
   'logstore_evict.c',
   'logstore_evict_blocks.c',
+  'logstore_losses.c',
   'logstore_migrate.c',
   'logstore_files.c',
   'logstore_forward.c',

@@ -9,6 +9,7 @@
 #include "test.h"
 
 #include <fcntl.h>
+#include <stdio.h>
 
 #define START_MS     UINT64_C(1800000000000)
 #define RETENTION_MS UINT64_C(3600000000)
@@ -521,6 +522,40 @@ static void a_finished_migration_is_remembered_until_more_samples_arrive(void **
 
 #define CASE(name) cmocka_unit_test_setup_teardown(name, set_up, tear_down)
 
+static void a_deleted_corrupt_block_is_reported_until_it_would_have_expired(void **state)
+{
+    (void)state;
+    struct logstore_time_range lost;
+    struct err_note note;
+    char name[DISK_NAME_MAX];
+    put_samples(&rig.metrics);
+    restart();
+    settle();
+    size_t count = 0;
+    struct logstore_file_info *block =
+        logstore_list_files_in_range(rig.metrics.store, 0, INT64_MAX, &count);
+    (void)snprintf(name, sizeof(name), "%s", mem_disk_name(rig.metrics.disk, 0));
+    assert_true(mem_disk_flip(rig.metrics.disk, name, block->size / 2, 0));
+    assert_true(logstore_report_corrupt(rig.metrics.store, block));
+    settle();
+    restart();
+    settle();
+    assert_int_equal(logstore_status(rig.metrics.store).damaged, 1);
+    assert_int_equal(logstore_lost_ranges(rig.metrics.store, &lost, 1), 0);
+
+    assert_int_equal(disk_remove(mem_disk_base(rig.metrics.disk), name, &note), ERR_OK);
+    assert_int_equal(disk_sync_dir(mem_disk_base(rig.metrics.disk), &note), ERR_OK);
+    restart();
+    settle();
+    assert_int_equal(logstore_lost_ranges(rig.metrics.store, &lost, 1), 1);
+    assert_true(lost.oldest == block->oldest && lost.newest == block->newest);
+    mem_free(block);
+
+    rig.now += 2 * CLK_MS(RETENTION_MS);
+    pass_seconds(62);
+    assert_int_equal(logstore_lost_ranges(rig.metrics.store, &lost, 1), 0);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -534,6 +569,7 @@ int main(void)
         CASE(an_eviction_from_a_full_disk_is_remembered),
         CASE(a_burst_of_unsealed_samples_evicts_nothing),
         CASE(samples_expire_only_by_a_confirmed_clock),
+        CASE(a_deleted_corrupt_block_is_reported_until_it_would_have_expired),
         CASE(a_crash_at_any_step_of_the_migration_loses_nothing),
         CASE(a_running_query_keeps_the_samples_of_its_parts),
         CASE(a_finished_migration_is_remembered_until_more_samples_arrive),
