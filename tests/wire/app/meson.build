@@ -35,5 +35,6 @@ rows = {
   'wire_stores': {},
   'wire_timeline': {'timeout': 600},
   'wire_tokens_commands': {'timeout': 600},
+  'wire_upgrade_drain': {},
   'wire_upgrade': {},
 }

@@ -78,6 +78,7 @@ struct server {
     bool retires;                /* old ends on that thread */
     int sockets[NET_HANDED_MAX]; /* copies of those that the parts before listened on */
     size_t socket_count;
+    int previous_pid; /* of the gateway that the next parts replace; 0: none */
 
     pthread_mutex_t lock; /* guards what follows: the core thread writes it */
     bool failed;
@@ -274,6 +275,7 @@ static enum err try_parts(struct server *server, bool *ret_again, struct err_not
 {
     struct server_plan *plan = mem_alloc(sizeof(*plan));
     *plan = *server->plan; /* what is in use now may be free the next time */
+    plan->cluster.previous_pid = server->previous_pid;
     const struct components_cfg cfg = {.plan = plan,
                                        .access_log_fd = server->access_log_fd,
                                        .journal = server->journal,
@@ -336,6 +338,7 @@ static enum err take_over(struct server *server, int *ret_before, struct err_not
                             plan->cluster.node.data_dir);
     }
     spawner_inherit(spawner, message.spawner);
+    server->previous_pid = upgrade_peer(before);
     *ret_before = before;
     return ERR_OK;
 }
@@ -420,6 +423,7 @@ static void take_back(struct server *server)
             net_hand(copy);
         }
     }
+    server->previous_pid = getpid();
     if (start_parts(server, &note) != ERR_OK) {
         log_event(LOG_UPGRADE_STUCK, "detail=%s", note.text);
         return;

@@ -99,8 +99,9 @@ struct validated_cluster_settings {
     bool gateway_serves_tls; /* with or without certificate files */
     const char *tls_servers; /* CA file, or NULL for the system's CAs */
     enum log_level log_level;
-    bool take_over; /* replace the server that is running on the data directory, if any */
-    clk_ns drain;   /* how long connections may last when another process has taken over */
+    bool take_over;   /* replace the server that is running on the data directory, if any */
+    clk_ns drain;     /* how long connections may last when another process has taken over */
+    int previous_pid; /* the process whose gateway is draining after the take-over, or 0 */
     struct server_extension *guest; /* hooks that extend the server, or NULL; borrowed */
 };
 

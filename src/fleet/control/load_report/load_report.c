@@ -81,7 +81,10 @@ static void on_load_report_message(struct lanes_handler *handler,
         load_report_drain_on_poll(reporter, from.node, &r);
         break;
     case LOAD_REPORT_UNUSED:
-        load_report_drain_on_poll_reply(reporter, from.node, &r);
+        load_report_drain_on_poll_reply(reporter, from.node, false, &r);
+        break;
+    case LOAD_REPORT_UNUSED_BY_SUCCESSOR:
+        load_report_drain_on_poll_reply(reporter, from.node, true, &r);
         break;
     case LOAD_REPORT_USAGE:
         load_report_usage_receive(reporter, from.node, false, &r);
@@ -138,14 +141,17 @@ static void close_load_report(struct controller *controller)
     finish_close_if_idle(reporter);
 }
 
-enum err load_report_start(struct node *node, bool is_taking_over,
+enum err load_report_start(struct node *node, const struct previous_server *previous,
                            struct load_report **ret_reporter)
 {
     static const struct controller_kind kind = {
         .open = open_load_report, .resync = on_node_event, .close = close_load_report};
     struct load_report *reporter = mem_alloc(sizeof(*reporter));
     reporter->handler.message = on_load_report_message;
-    reporter->ignores_polls_until = is_taking_over ? loop_clock() + LOAD_REPORT_TAKE_OVER_WAIT : 0;
+    if (previous != NULL) {
+        reporter->ignores_polls_until = loop_clock() + LOAD_REPORT_TAKE_OVER_WAIT;
+        reporter->previous = *previous;
+    }
     list_init(&reporter->completed);
     (void)pthread_mutex_init(&reporter->usage_lock, NULL);
     enum err err = controller_start(&reporter->controller, node, &kind);

@@ -21,11 +21,16 @@
 
 struct load_report;
 
+/* The server that this one has taken over from. It still proxies with its last tables. */
+struct previous_server {
+    int pid;      /* 0 if unknown */
+    clk_ns drain; /* how long it keeps its connections */
+};
+
 /* Starts load reporting; may be called from any thread. Start it before, and stop it after, all
- * modules that use it. If `is_taking_over`, the previous process still proxies with its last
- * tables, so this node reports no instance as unused for LOAD_REPORT_TAKE_OVER_WAIT. May return
- * ERR_FULL. */
-ERR_CHECKED enum err load_report_start(struct node *node, bool is_taking_over,
+ * modules that use it. Unless `previous` is NULL, drains wait for LOAD_REPORT_TAKE_OVER_WAIT, and
+ * then until that server has exited or its drain period is over. May return ERR_FULL. */
+ERR_CHECKED enum err load_report_start(struct node *node, const struct previous_server *previous,
                                        struct load_report **ret_reporter);
 void load_report_stop(struct load_report *reporter, void (*on_stopped)(void *self), void *self);
 
@@ -76,14 +81,16 @@ void load_report_add_connection(struct load_report *reporter, struct bytes servi
 struct instance_drain_request {
     /* completion callback; never called from inside load_report_drain_start */
     void (*done)(struct instance_drain_request *drain);
+    /* The replacement cannot start earlier, so waiting for a previous server would be downtime. */
+    bool is_urgent;
     /* private: */
     struct load_report_drain_wait *wait;
 };
 
 /* Starts waiting until no gateway uses the instance. `id` is copied; it is the instance's registry
  * ID (fleet_instance_id), and the registry entry must have DEPLOYMENT_META_RELEASE. The
- * deregistration may still be in progress. `drain` must be zeroed except for `done`, or must have
- * finished an earlier wait. */
+ * deregistration may still be in progress. `drain` must be zeroed except for its public fields, or
+ * must have finished an earlier wait. */
 void load_report_drain_start(struct load_report *reporter, struct bytes id,
                              struct instance_drain_request *drain);
 /* Cancels the wait; done() will not be called. Does nothing if no wait is in progress. */

@@ -7,6 +7,10 @@
 #include "mem/mem.h"
 #include "node/node_ext.h"
 
+#include <poll.h>
+#include <sys/pidfd.h>
+#include <unistd.h>
+
 #define POLL_DELAY_FIRST CLK_MS(1)
 #define POLL_DELAY_MAX   CLK_MS(50)
 
@@ -53,6 +57,23 @@ static void drop_ids_in_use(struct load_report_io_thread_scan *scan,
     buf_done(&ids);
 }
 
+/* The previous server exits with its last connection. A pidfd also shows an exit that the parent
+ * has not collected yet. */
+static bool is_previous_server_draining(const struct load_report *reporter)
+{
+    if (loop_now(reporter->controller.loop) >=
+        reporter->ignores_polls_until + reporter->previous.drain) {
+        return false;
+    }
+    struct pollfd end = {.fd = pidfd_open(reporter->previous.pid, 0), .events = POLLIN};
+    if (end.fd < 0) {
+        return false;
+    }
+    const bool has_exited = poll(&end, 1, 0) > 0;
+    (void)close(end.fd);
+    return !has_exited;
+}
+
 static void reply_to_drain_poll(struct load_report_io_thread_scan *scan)
 {
     struct instances_in_use_query *query = CONTAINER_OF(scan, struct instances_in_use_query, scan);
@@ -60,7 +81,8 @@ static void reply_to_drain_poll(struct load_report_io_thread_scan *scan)
     struct buf body;
     buf_init(&body, lanes_limits_of_message_kind(LANES_GAUGES)->max);
     struct writer w = writer_of(&body);
-    write_u8(&w, LOAD_REPORT_UNUSED);
+    write_u8(&w, is_previous_server_draining(scan->reporter) ? LOAD_REPORT_UNUSED_BY_SUCCESSOR
+                                                             : LOAD_REPORT_UNUSED);
     while (reader_left(&r) > 0 && reader_ok(&r)) {
         write_varint(&w, read_varint(&r));
         (void)read_blob(&r, query->unused_ids.len);
@@ -127,13 +149,15 @@ static void complete_drain_waits(struct load_report *reporter)
 }
 
 void load_report_drain_on_poll_reply(struct load_report *reporter, raft_node_id from,
-                                     struct reader *r)
+                                     bool only_urgent, struct reader *r)
 {
     while (reader_left(r) > 0 && reader_ok(r)) {
         struct pending_request *request =
             request_table_find(&reporter->waits, from, read_varint(r));
         if (request != NULL) {
-            CONTAINER_OF(request, struct load_report_drain_wait, request)->unused[from] = true;
+            struct load_report_drain_wait *wait =
+                CONTAINER_OF(request, struct load_report_drain_wait, request);
+            wait->unused[from] |= !only_urgent || wait->drain->is_urgent;
         }
     }
     complete_drain_waits(reporter);

@@ -34,7 +34,9 @@ enum load_report_message_kind {
     LOAD_REPORT_UNUSED = 3,
     LOAD_REPORT_USAGE = 4,
     LOAD_REPORT_USAGE_DISK = 5,
-    LOAD_REPORT_LIST_READS = 6
+    LOAD_REPORT_LIST_READS = 6,
+    /* UNUSED, but the node's previous server may use the instances. Older versions ignore it. */
+    LOAD_REPORT_UNUSED_BY_SUCCESSOR = 7
 };
 
 /* The last usage that one node has published. */
@@ -86,6 +88,7 @@ struct load_report {
     struct loop_timer poll_timer;
     clk_ns poll_delay;
     clk_ns ignores_polls_until;
+    struct previous_server previous;
     clk_ns all_list_reads_due;
     /* State for usage. */
     pthread_mutex_t usage_lock; /* guards `usage` */
@@ -109,7 +112,7 @@ void load_report_collect_close(struct load_report *reporter);
 
 void load_report_drain_on_poll(struct load_report *reporter, raft_node_id from, struct reader *r);
 void load_report_drain_on_poll_reply(struct load_report *reporter, raft_node_id from,
-                                     struct reader *r);
+                                     bool only_urgent, struct reader *r);
 void load_report_drain_close(struct load_report *reporter);
 
 void load_report_send_list_reads(struct load_report *reporter);

@@ -1,6 +1,7 @@
 /* Maintains the supervisor's set of instances, and executes the steps that the state machine in
  * lifecycle.h decides. */
 #include "ingest/ingest_service.h"
+#include "manifest/manifest_volume.h"
 #include "mem/mem.h"
 #include "supervisor/supervisor_priv.h"
 #include "supervisor/supervisor_static_site.h"
@@ -121,6 +122,7 @@ static void drain_instance(struct supervised_instance *it)
     if (!it->is_draining) {
         it->is_draining = true;
         it->drain.done = on_instance_drained;
+        it->drain.is_urgent = it->manifest.exclusive || manifest_stops_first(&it->manifest);
         load_report_drain_start(it->supervisor->deps.reporter, it->id, &it->drain);
     }
 }

@@ -172,7 +172,10 @@ static enum err start_load_report(void *state, struct err_note *note)
     (void)note;
     /* Instances outlive the server, and may connect before the supervisor has found them. */
     token_cache_expect_services(loop_clock() + SERVICE_IDENTITY_WAIT);
-    TRY(load_report_start(self->cluster->node, self->cluster->inherited > 0, &self->load_report));
+    const struct previous_server previous = {self->cluster->plan->previous_pid,
+                                             self->cluster->plan->drain};
+    TRY(load_report_start(self->cluster->node, self->cluster->inherited > 0 ? &previous : NULL,
+                          &self->load_report));
     load_report_register_usage_metrics(self->load_report, node_metrics(self->cluster->node));
     self->gateway->cfg.deployments = fleet_gateway_source(self->load_report);
     return ERR_OK;

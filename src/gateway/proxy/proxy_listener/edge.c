@@ -201,6 +201,8 @@ struct net_addr gateway_edge_addr(const struct gateway_edge *edge)
 
 /* --- stop --- */
 
+#define RETIRED_IDLE_MAX CLK_S(5)
+
 static void edge_end(struct loop_call *call)
 {
     struct gateway_edge *edge = CONTAINER_OF(call, struct gateway_edge, end);
@@ -259,6 +261,18 @@ static void drain_over(struct loop_timer *timer)
     }
 }
 
+/* The tables of a retired edge no longer change, so a later request might go to an instance that is
+ * gone. Requests in progress keep the rest of the drain period. */
+static void close_idle_clients(struct loop_timer *timer)
+{
+    struct gateway_edge *edge = CONTAINER_OF(timer, struct gateway_edge, drain);
+    edge->patient = false;
+    loop_timer_set(edge->loop, timer, edge->drain_until, drain_over);
+    LIST_FOREACH_ENTRY_SAFE (struct gw_client, client, &edge->clients, link) {
+        gw_client_close_idle(client);
+    }
+}
+
 void gateway_edge_await_calls(struct gateway_edge *edge)
 {
     edge->awaits_calls = true;
@@ -282,6 +296,10 @@ void gateway_edge_retire(struct gateway_edge *edge, clk_ns patience, void (*on_s
 {
     begin_stop(edge, patience, on_stopped, self);
     edge->patient = true;
+    if (patience > RETIRED_IDLE_MAX) {
+        edge->drain_until = loop_now(edge->loop) + patience;
+        loop_timer_after(edge->loop, &edge->drain, RETIRED_IDLE_MAX, close_idle_clients);
+    }
     gw_ports_stop(edge, true);
     if (edge->listener_open) {
         tcp_listener_yield(&edge->listener, edge_on_listener_closed);

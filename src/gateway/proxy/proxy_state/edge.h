@@ -131,8 +131,8 @@ struct net_addr gateway_edge_addr(const struct gateway_edge *edge);
 void gateway_edge_stop(struct gateway_edge *edge, void (*on_stopped)(void *self), void *self);
 /* Stops like gateway_edge_stop, for the case that another process has taken over the address. No
  * client should find that a connection it has just used is closed. Idle clients therefore stay
- * connected until their next response tells them to close, or until `patience` has passed. Then all
- * remaining connections are closed. */
+ * connected until their next response tells them to close, but for at most 5 s. After `patience`,
+ * all remaining connections are closed. */
 void gateway_edge_retire(struct gateway_edge *edge, clk_ns patience, void (*on_stopped)(void *self),
                          void *self);
 /* Exempts the calls between services that are in progress from `patience`. Call it before

@@ -146,7 +146,8 @@ struct gateway_edge {
     bool listener_open;
     bool public_open;
     bool secure_open;
-    bool is_public; /* see gateway_edge_cfg */
+    bool is_public;     /* see gateway_edge_cfg */
+    clk_ns drain_until; /* when a retired edge closes its remaining connections */
     bool stopping;
     bool learning;     /* the tables are still incomplete after startup */
     bool patient;      /* stopping, but idle clients may stay for a while */

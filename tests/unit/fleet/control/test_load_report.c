@@ -175,7 +175,8 @@ static int start_cluster(void **state)
     taken_over_at = loop_clock();
     for (uint32_t i = 0; i < NODES; i++) {
         nodes[i].number = i;
-        OK(load_report_start(cluster.nodes[i], i == 0, &nodes[i].reporter));
+        OK(load_report_start(cluster.nodes[i], i == 0 ? &(struct previous_server){0} : NULL,
+                             &nodes[i].reporter));
         run_on_thread(&nodes[i], EDGES, install_listener, &nodes[i]);
         for (uint32_t edge = 0; edge < EDGES; edge++) {
             run_on_thread(&nodes[i], edge, install_source, &nodes[i].edges[edge]);

@@ -249,7 +249,7 @@ static void world_open(void)
     assert_int_equal(listen(world.origin, 64), 0);
     assert_int_equal(net_local_addr(world.origin, &world.origin_addr), ERR_OK);
     start_node();
-    assert_int_equal(load_report_start(world.node, false, &world.gauges), ERR_OK);
+    assert_int_equal(load_report_start(world.node, NULL, &world.gauges), ERR_OK);
     const struct gateway_cfg cfg = {
         .addr = any, .log_fd = -1, .deployments = fleet_gateway_source(world.gauges)};
     if (gateway_start(world.node, &cfg, &world.gateway, &note) != ERR_OK) {

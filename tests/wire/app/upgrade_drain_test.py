@@ -1,0 +1,64 @@
+#!/usr/bin/env python3
+"""Releases right after an upgrade, while the old process still has gateway connections. Output is TAP.
+
+usage: upgrade_drain_test.py FLOTILLA
+"""
+
+import contextlib
+import http.client
+import pathlib
+import socket
+import sys
+
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / "lib"))
+import fleet_rig  # noqa: E402
+import rig  # noqa: E402
+from rig import check, wait_until  # noqa: E402
+
+PROGRAM = pathlib.Path(sys.argv[1]).resolve()
+REQUEST = b"GET / HTTP/1.1\r\nHost: h\r\nX-Service: web\r\n\r\n"
+
+
+def status_after(connection: socket.socket, data: bytes) -> int:
+    connection.sendall(data)
+    response = http.client.HTTPResponse(connection)
+    response.begin()
+    response.read()
+    return response.status
+
+
+def release(fleet: fleet_rig.Fleet, version: str) -> None:
+    fleet.deploy("web", env={"VERSION": version}, stop={"drain": "10m"})
+    fleet.deploy("single", env={"VERSION": version}, stop={"drain": "10m"}, rollout={**fleet_rig.AT_ONCE, "order": "stop-first"})
+
+
+def the_old_process_sends_no_request_to_a_stopped_instance() -> None:
+    with fleet_rig.Fleet(PROGRAM, 1, lambda number: {"drain": "10m"}) as fleet, contextlib.ExitStack() as stack:
+        node = fleet.nodes[0]
+        response = rig.ask(node.http, "PUT", "/v1/flotilla/gateway", '{"defaults": {"header_timeout": "5m"}}')
+        check(response.status == 200, response.text())
+        release(fleet, "1")
+        fleet.wait_ready("web", 1)
+        fleet.wait_ready("single", 1)
+        wait_until("the route", lambda: node.through("web").status == 200)
+        idle, slow = (stack.enter_context(socket.create_connection(("127.0.0.1", node.gateway), timeout=30)) for _ in range(2))
+        check(status_after(idle, REQUEST) == status_after(slow, REQUEST) == 200, "both connections work")
+
+        old, node.process = node.process, None
+        stack.callback(old.kill)
+        node.start(take_over="true")
+        wait_until("the take-over", lambda: "upgrade_done" in node.log())
+        slow.sendall(REQUEST[:-2])
+        release(fleet, "2")
+        fleet.wait_ready("single", 1, lambda instance: instance["release"] == 2)
+        status = status_after(slow, REQUEST[-2:])
+        check(status == 200, f"the old process responds with {status}")
+        slow.close()
+        check(idle.recv(1) == b"", "the idle connection is closed long before the end of --drain")
+        idle.close()
+        check(old.wait(30) == 0, "the old process exits")
+        fleet.wait_ready("web", 1, lambda instance: instance["release"] == 2)
+
+
+if __name__ == "__main__":
+    sys.exit(rig.run_cases([the_old_process_sends_no_request_to_a_stopped_instance]))
