@@ -42,7 +42,7 @@ export async function readStatus(url, options) {
 /* status: the source. While the cluster asks for no tokens, both views are empty. */
 export function signIn(status) {
   const isLockedOut = () => status.error?.status === 403 && ['denied', 'unknown_token'].includes(status.error.reason);
-  const isAsked = () => status.data?.asks_for_tokens || isLockedOut();
+  const isAsked = () => (status.data?.asks_for_tokens && !status.data.starting) || isLockedOut();
   /* What a token that has ended has read is taken off the screen. */
   const read = (url, options) => get(url, options).catch(error => {
     if (error.reason === 'unknown_token' && self.data) reloadAll();

@@ -46,5 +46,46 @@ def what_is_sent_before_the_first_election_succeeds() -> None:
             connection.close()
 
 
+def restarted_founders_wait_for_the_feature_version() -> None:
+    fleet = Fleet(PROGRAM)
+    fleet.start_at_once = False
+    with fleet:
+        first, *others = fleet.nodes
+        for _ in range(2):
+            first.kill()
+            first.start()
+            first.wait_status()
+        (fleet.root / "flotilla.yaml").write_text(json.dumps(PROJECT))
+        deploy = subprocess.Popen([PROGRAM, "deploy", "flotilla.yaml", f"--addr={first.host}:{first.http}"], cwd=fleet.root, text=True,
+                                  stdout=subprocess.PIPE, stderr=subprocess.STDOUT)
+        for node in others:
+            node.start()
+        rig.wait_until("a leader", lambda: first.wait_status()["known_leader"], pause_s=0.002)
+        response = rig.ask(first.http, "POST", "/zipkin/api/v2/spans", json.dumps(SPANS), {"Content-Type": "application/json"})
+        output = deploy.communicate(timeout=60)[0]
+        check(response.status < 300 and "upgrade" not in output, response.text() + output)
+        rig.check_calm(deploy.returncode == 0, output)
+
+
+def a_starting_node_does_not_take_acls_for_enabled() -> None:
+    with Fleet(PROGRAM) as fleet:
+        first, *others = fleet.nodes
+        rig.wait_until("the feature version", lambda: first.wait_status()["level"]["level"] > 1)
+        for node in fleet.nodes:
+            node.stop()
+        first.start()
+        status = first.wait_status()
+        connection = http.client.HTTPConnection(first.host, first.http, timeout=60)
+        connection.request("POST", "/v1/acl/login", json.dumps({"AuthMethod": "ci", "BearerToken": "x"}))
+        for node in others:
+            node.start()
+        code = connection.getresponse().status
+        connection.close()
+        check(code == 401, f"a login learns that ACLs are disabled, but gets {code}")
+        check(status["starting"] or not status["asks_for_tokens"], status)
+        rig.wait_until("the node has started", lambda: not first.wait_status()["starting"])
+
+
 if __name__ == "__main__":
-    sys.exit(rig.run_cases([what_is_sent_before_the_first_election_succeeds]))
+    sys.exit(rig.run_cases([what_is_sent_before_the_first_election_succeeds, restarted_founders_wait_for_the_feature_version,
+                            a_starting_node_does_not_take_acls_for_enabled]))

@@ -270,7 +270,7 @@ static int configure_rule_reader(const struct cli_work *work, struct rule_file_r
         return cli_usage(work->call, "--language must be promql or logql");
     }
     cli_await_feature_level(&work->client);
-    CLIENT_TRY(client_json(&work->client, BYTES_LITERAL("/v1/flotilla/status"), &status));
+    CLIENT_TRY(client_started_status(&work->client, &status));
     const json_t *level = json_object_get(status, "level");
     reader->is_for_third_level = level != NULL && client_number(level, "level") < LEVEL_FOURTH;
     json_decref(status);

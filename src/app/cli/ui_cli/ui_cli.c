@@ -5,6 +5,7 @@
  * cleanup. */
 #include "ui_cli/ui_cli.h"
 
+#include "client/client_origin.h"
 #include "mem/mem.h"
 #include "mutex/mutex.h"
 #include "process/process.h"
@@ -40,7 +41,7 @@ struct ui_command {
 static int check_token(const struct client *client)
 {
     json_t *status = NULL;
-    CLIENT_TRY(client_json(client, BYTES_LITERAL("/v1/flotilla/status"), &status));
+    CLIENT_TRY(client_started_status(client, &status));
     const bool has_acls = json_is_true(json_object_get(status, "asks_for_tokens"));
     json_decref(status);
     if (!http1_is_field_value(bytes_of_str(client_token_for(client)))) {

@@ -14,6 +14,7 @@
 #include "process/process.h"
 #include "text/text.h"
 #include "token_cache/token_cache_denials.h"
+#include "web/web_startup_wait.h"
 
 enum {
     JOBS_SHOWN = 16
@@ -414,6 +415,7 @@ static enum err render_status(struct api_read *read, struct json_out *out,
         json_out_null(out);
     }
     json_out_field_bool(out, "asks_for_tokens", web_asks(&read->ask));
+    json_out_field_bool(out, "starting", node_is_young(web->node) || web_awaits_acls(&read->ask));
     const char *gap = rows.api->isolation_gap != NULL ? *rows.api->isolation_gap : NULL;
     if (gap != NULL) {
         json_out_field_str(out, "not_isolated", gap);

@@ -52,7 +52,17 @@ api_get() {
         "${address%:*}" "${address##*:}" "$1" 2>/dev/null
 }
 
-node_status() { api_get /v1/flotilla/status | sed '1,/^\r$/d'; }
+# Gives a starting node some seconds to learn the cluster's feature version and whether ACLs are enabled.
+node_status() {
+    for _ in $(seq 50); do
+        response=$(api_get /v1/flotilla/status | sed '1,/^\r$/d')
+        case $response in
+        *'"starting":true'*) sleep 0.1 ;;
+        *) break ;;
+        esac
+    done
+    printf '%s' "$response"
+}
 
 # Prints the binary of the unit. The flotilla in PATH may be another one, such as that of ./install.
 program() { systemctl show -p ExecStart flotilla.service | sed -n 's/.* path=\([^ ]*\) .*/\1/p' | grep . || command -v flotilla; }

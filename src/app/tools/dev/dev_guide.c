@@ -123,8 +123,10 @@ static bool all_ready(struct dev *dev, int *ret_leader)
     for (size_t i = 0; i < json_array_size(rows); i++) {
         members += client_text(json_array_get(rows, i), "http_address")[0] != '\0' ? 1 : 0;
     }
+    const bool is_starting = json_is_true(json_object_get(status, "starting"));
+    dev->requires_tokens = json_is_true(json_object_get(status, "asks_for_tokens"));
     json_decref(status);
-    if (members < dev->node_count) {
+    if (is_starting || members < dev->node_count) {
         return false;
     }
     int leader = leader_seen_by(dev, 0);
@@ -347,9 +349,7 @@ static bool wait_ready(struct dev *dev, int *ret_leader)
  * its tour have no token. Deployments that exist keep running. */
 static bool show_need_of_tokens(const struct dev *dev)
 {
-    json_t *status = dev_ask_json(dev->places[0].http, "/v1/flotilla/status");
-    const bool needs = json_is_true(json_object_get(status, "asks_for_tokens"));
-    json_decref(status);
+    const bool needs = dev->requires_tokens;
     if (needs) {
         (void)printf("This cluster requires tokens: set FLOTILLA_TOKEN for commands.%s\n\n",
                      dev->options.demo ? "\n--demo is skipped: the demo runs only without tokens. "

@@ -107,7 +107,8 @@ struct dev {
     struct process_signals signals;
     bool signals_closed;
     enum dev_phase phase;
-    uint32_t to_replace; /* index of the next node to get a new process; node_count if none */
+    uint32_t to_replace;  /* index of the next node to get a new process; node_count if none */
+    bool requires_tokens; /* as the first node reported once it had started */
     struct loop_timer patience; /* shutdown timeout, after which remaining nodes are killed */
     struct process stopper;     /* stops the services while the nodes still run */
     bool has_stopper;

@@ -10,7 +10,7 @@ enum {
     PAUSE_MS = 50
 };
 
-/* True if the node runs for the first time, and its cluster may soon raise its level. */
+/* True if the node is starting, or if its cluster may be new and about to raise its level. */
 static bool is_forming(const struct client *client)
 {
     struct http_reply reply = {.status = 0};
@@ -21,10 +21,12 @@ static bool is_forming(const struct client *client)
                          ? json_loadb((const char *)reply.body.data, reply.body.len, 0, NULL)
                          : NULL;
     const json_t *level = json_object_get(status, "level");
-    const bool forms = client_number(json_object_get(status, "node"), "boot_count") == 1 &&
-                       client_number(level, "level") == LEVEL_FIRST &&
-                       client_number(level, "known") != LEVEL_FIRST &&
-                       client_number(level, "newest") > LEVEL_FIRST;
+    const bool may_be_new = client_number(json_object_get(status, "node"), "boot_count") == 1 ||
+                            json_is_false(json_object_get(status, "known_leader"));
+    const bool forms = json_is_true(json_object_get(status, "starting")) ||
+                       (may_be_new && client_number(level, "level") == LEVEL_FIRST &&
+                        client_number(level, "known") != LEVEL_FIRST &&
+                        client_number(level, "newest") > LEVEL_FIRST);
     json_decref(status);
     http_reply_done(&reply);
     return forms;

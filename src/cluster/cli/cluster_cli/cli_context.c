@@ -1,6 +1,7 @@
 /* Implements `flotilla context`, which manages the saved contexts. */
 #include "access/access.h"
 #include "access/access_project.h"
+#include "client/client_origin.h"
 #include "cluster_cli/cluster_cli.h"
 #include "file/file.h"
 #include "grid/grid.h"
@@ -337,7 +338,7 @@ static int review_deploy_access(const struct client *client, bool *ret_has_rule)
     json_t *status = NULL;
     json_t *nodes = NULL;
     cli_await_feature_level(client);
-    CLIENT_TRY(client_json(client, BYTES_LITERAL("/v1/flotilla/status"), &status));
+    CLIENT_TRY(client_started_status(client, &status));
     *ret_has_rule = client_number(json_object_get(status, "level"), "level") >= LEVEL_FIFTH;
     if (!*ret_has_rule) {
         warn_of_admin_access(client, "", "upgrade all nodes, and then export it again");

@@ -1,5 +1,6 @@
 /* Collects from all nodes the clients that the default policy deny would lock out, and prints them
  * for `flotilla access init` and `flotilla access default deny`. */
+#include "client/client_origin.h"
 #include "cluster_cli/cluster_cli.h"
 #include "json_in/json_member.h"
 #include "mem/mem.h"
@@ -227,6 +228,10 @@ static bool will_lock_out(const struct client *client, const json_t *status, boo
 int cli_lockout_confirm(const struct cli_work *work, bool is_for_init, const char *question)
 {
     json_t *status = try_get(&work->client, STATUS_PATH);
+    if (json_member_is_true(status, "starting")) {
+        json_decref(status);
+        CLIENT_TRY(client_started_status(&work->client, &status));
+    }
     json_t *report = will_lock_out(&work->client, status, is_for_init)
                          ? collect_report(&work->client, status)
                          : NULL;

@@ -147,7 +147,9 @@ static void end_startup_wait_if_due(struct members *members, const struct level_
 {
     const struct node_status *status = &members->status;
     const bool is_coming = level_raise_is_due(view, now) || status->applied == 0;
-    if (status->meta.leader == 0) {
+    if (status->boot_count > 1 && view->known == LEVEL_FIRST) {
+        node_end_startup_wait(members->node);
+    } else if (status->meta.leader == 0) {
         members->led_since = 0;
     } else if (members->led_since == 0) {
         members->led_since = now;
@@ -174,7 +176,7 @@ void members_level_tick(struct members *members)
     if (node_is_young(members->node)) {
         end_startup_wait_if_due(members, &scan.view, now);
     }
-    /* After a restart, writes no longer wait for a new cluster's raise, so look again soon. */
+    /* Writes may have stopped waiting for a new cluster's raise, so look again soon. */
     if (scan.is_founding && level_raise_is_due(&scan.view, now)) {
         members->hurries_until = max_u64(members->hurries_until, now + 1);
     }

@@ -86,7 +86,7 @@ struct members {
     struct node_proposal offset;
     bool records_offset;
     struct common_feature_level all_know;
-    /* when this node first learned of a leader during its first start (node_is_young); 0 if it
+    /* when this node first learned of a leader during its startup wait (node_is_young); 0 if it
      * knows no leader */
     clk_ns led_since;
 

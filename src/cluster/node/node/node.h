@@ -217,7 +217,7 @@ struct node_side {
 /* Returns how many members this node can reach. Callable from any thread. */
 struct node_side node_side(const struct node *node);
 
-/* True during the node's first start, while the cluster may be new and about to raise its feature
+/* True after the node's start, while a new cluster or a replay may be about to raise its feature
  * level. Frontends delay client writes meanwhile, because such writes would permanently follow the
  * older level's rules. Becomes false within 2 s after the node learns of a leader. Callable from
  * any thread. */

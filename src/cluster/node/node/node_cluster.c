@@ -32,8 +32,7 @@ enum err node_level_look(struct node *node, struct err_note *note)
     if (err == ERR_OK) {
         atomic_store_explicit(&node->level, level, memory_order_release);
     }
-    /* a new cluster raises its level once, to the level that all founders support */
-    if (level > LEVEL_FIRST) {
+    if (level >= node->awaited_level) {
         node_end_startup_wait(node);
     }
     return err;
@@ -41,7 +40,9 @@ enum err node_level_look(struct node *node, struct err_note *note)
 
 bool node_is_young(const struct node *node)
 {
-    return atomic_load_explicit(&node->young, memory_order_acquire);
+    /* A restarted node may belong to an old cluster, whose AP writes must work without a quorum. */
+    return atomic_load_explicit(&node->young, memory_order_acquire) &&
+           !(node->is_restarted && node_is_cut_off(node));
 }
 
 void node_end_startup_wait(struct node *node)

@@ -389,7 +389,13 @@ enum err node_open(struct node *node, struct err_note *note)
         err = node->cfg.payloads->open(&cfg, &node->payloads, note);
     }
     if (err == ERR_OK) {
-        atomic_store(&node->young, node->cfg.tended && node->identity.boot_count == 1);
+        /* A new cluster raises its level once, to the level that all founders support. After a
+         * crash, the state may also be behind the level that this directory has seen. */
+        const bool may_be_new =
+            node->identity.format == LEVEL_FIRST && node->identity.lowest_level > LEVEL_FIRST;
+        node->awaited_level = may_be_new ? LEVEL_SECOND : node->identity.format;
+        node->is_restarted = node->identity.boot_count > 1;
+        atomic_store(&node->young, node->cfg.tended);
         err = node_level_look(node, note);
     }
     if (err == ERR_OK) {

@@ -478,6 +478,8 @@ struct node {
     _Atomic uint64_t shown;     /* number of the newest transaction that is visible in the store */
     _Atomic uint32_t level;     /* the feature level in the visible state */
     _Atomic bool young;         /* see node_is_young */
+    bool is_restarted;          /* this is not the directory's first start */
+    uint32_t awaited_level;     /* the feature level that ends `young`; constant after the start */
     _Atomic uint64_t groups_version;
     /* The last attempt to open a replica found no free slot. Used by the core thread. */
     bool groups_full;

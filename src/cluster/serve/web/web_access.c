@@ -17,6 +17,7 @@
 #include "token_cache/token_cache_service.h"
 #include "token_use/token_use.h"
 #include "web/web_owner.h"
+#include "web/web_startup_wait.h"
 
 #include <stdio.h>
 
@@ -779,7 +780,8 @@ void web_admit(const struct web_ask *request)
             record_unchecked_route(request);
             run_handler_or_read_body(request);
         }
-    } else if (is_open && (table != NULL || !is_unauthenticated_remote(request))) {
+    } else if (is_open && (table != NULL || (!is_unauthenticated_remote(request) &&
+                                             web_may_precede_acls(request)))) {
         run_handler_or_read_body(request);
     } else if (table == NULL || web_caller(request->http) == NULL ||
                may_be_starting_service(request, table)) {

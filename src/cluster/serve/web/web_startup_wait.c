@@ -1,6 +1,8 @@
-/* Holds write requests during the node's first-start wait (node_is_young). The wait is short and
- * happens once in a node's life, so each request simply polls with its own timer. */
+/* Holds write requests during the node's startup wait (node_is_young). The wait is short and
+ * rare, so each request simply polls with its own timer. */
 #include "web/web_startup_wait.h"
+
+#include "token_cache/token_cache.h"
 
 #define POLL_INTERVAL CLK_MS(5)
 #define HOLD_TIMEOUT  CLK_S(10)
@@ -35,6 +37,17 @@ static void poll_startup_wait(struct loop_timer *timer)
     } else {
         web_dispatch(frontend, request);
     }
+}
+
+bool web_awaits_acls(const struct web_ask *request)
+{
+    struct node_edge *edge = request->frontend->web->edge;
+    return token_cache_table_nowait(edge) == NULL && token_cache_unmet(edge) == NULL;
+}
+
+bool web_may_precede_acls(const struct web_ask *request)
+{
+    return (request->route->methods & WEB_GET) != 0 || !web_awaits_acls(request);
 }
 
 static bool is_read_only_method(const struct http_request *request)

@@ -1,5 +1,6 @@
 /* Resolves a service's `image` or `build` for `flotilla deploy`: chooses the architecture, uploads
  * the image, and pins both in the service. */
+#include "client/client_origin.h"
 #include "fleet_cli/cli_deploy.h"
 #include "image/image.h"
 #include "level/level.h"
@@ -158,7 +159,7 @@ static int require_image_architecture(struct deploy_service_definition *s,
 static int record_image_details(struct deploy_service_definition *s, const char *digest)
 {
     json_t *status = NULL;
-    CLIENT_TRY(client_json(&s->work.client, BYTES_LITERAL("/v1/flotilla/status"), &status));
+    CLIENT_TRY(client_started_status(&s->work.client, &status));
     if (client_number(json_object_get(status, "level"), "level") >= LEVEL_FOURTH) {
         if (json_object_get(s->json, "image_capabilities") == NULL) {
             (void)json_object_set_new(s->json, "image_capabilities", json_true());

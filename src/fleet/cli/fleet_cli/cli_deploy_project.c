@@ -5,6 +5,7 @@
  * with the name of a service in the file. The CLI adopts a namesake only if that uses the project's
  * data, leaves it alone on evidence against, and otherwise lets the user decide. See
  * docs/adr/0129-projects.md. */
+#include "client/client_origin.h"
 #include "fleet_cli/cli_deploy.h"
 #include "fleet_cli/cli_volume.h"
 #include "json_in/json_in.h"
@@ -534,7 +535,8 @@ static void list_newest_keys(struct bytes fields, struct buf *list)
 static int require_projects(const struct deploy_command *d)
 {
     const struct client *client = &d->work->client;
-    json_t *status = cli_fleet_try_get(client, "/v1/flotilla/status");
+    json_t *status = NULL;
+    CLIENT_TRY(client_started_status(client, &status));
     const uint64_t level = client_number(json_object_get(status, "level"), "level");
     json_decref(status);
     struct buf keys = {.max = SIZE_MAX};

@@ -360,13 +360,13 @@ static int print_and_check_urls(const struct deploy_command *d)
 
 static int deploy_loaded_file(struct deploy_command *d)
 {
+    cli_await_feature_level(&d->work->client);
     CLIENT_TRY(cli_deploy_review_environment(d));
     for (size_t i = 0; i < d->count; i++) {
         if (d->services[i].is_chosen) {
             cli_deploy_warn_of_settings(d, &d->services[i]);
         }
     }
-    cli_await_feature_level(&d->work->client);
     CLIENT_TRY(cli_deploy_reuse_releases(d));
     if (fleet_options(d->work)->check) {
         CLIENT_TRY(print_and_validate_services(d));

@@ -3,6 +3,7 @@
 #include "upload/upload.h"
 
 #include "artifact/artifact_patch.h"
+#include "client/client_origin.h"
 #include "level/level.h"
 #include "text/text.h"
 #include "upload/upload_gitignore.h"
@@ -243,7 +244,7 @@ static int check_cluster_allows_file_count(const struct client *client, uint32_t
     if (entries <= ARTIFACT_SMALL_ENTRIES_MAX) {
         return CLIENT_OK;
     }
-    CLIENT_TRY(client_json(client, BYTES_LITERAL("/v1/flotilla/status"), &status));
+    CLIENT_TRY(client_started_status(client, &status));
     const uint64_t level = client_number(json_object_get(status, "level"), "level");
     json_decref(status);
     return level >= LEVEL_FOURTH
