@@ -14,9 +14,10 @@ from rig import check  # noqa: E402
 from secured_node import SecuredNode  # noqa: E402
 
 WORKER: dict[str, object] = {"run": "exec sleep 9999", "listen": "none", "rollout": AT_ONCE}
-DATABASE = {**WORKER, "volumes": "rows", "backup": {"dump": "echo rows", "restore": "cat"}}
-SERVICES = {"next": {**DATABASE, "volumes": "new"}, "task": {"run": "true", "job": {}},
-            "files": {**WORKER, "volumes": "media", "offer": "volume:media to shop-*", "needs": "queue:MAIL"}}
+DATABASE: dict[str, object] = {**WORKER, "volumes": "rows", "backup": {"dump": "echo rows", "restore": "cat"}}
+SERVICES: dict[str, dict[str, object]] = {
+    "next": {**DATABASE, "volumes": "new"}, "task": {"run": "true", "job": {}},
+    "files": {**WORKER, "volumes": "media", "offer": "volume:media to shop-*", "needs": "queue:MAIL"}}
 # Staging's "files" mounts production's volume.
 STAGING = {"services": {"files": {"volumes": "shop-media", "external_volumes": "shop-media", "needs": "queue:${project}_MAIL"}}}
 FOREIGN = "does not belong to the project"
@@ -58,7 +59,7 @@ site = SecuredNode(pathlib.Path(sys.argv[1]).resolve())
 
 
 def deploy(database: str, *flags: str) -> None:
-    site.deploy_file({"project": "shop", "isolated": True, "services": {database: DATABASE, **SERVICES}, "environments": {"staging": STAGING}}, *flags)
+    site.deploy_file({"project": "shop", "isolated": True, "services": SERVICES | {database: DATABASE}, "environments": {"staging": STAGING}}, *flags)
 
 
 def state_outside_staging() -> list[object]:

@@ -32,7 +32,7 @@ def check_ran_alone(service: str) -> None:
 
 def the_cluster_rejects_a_second_server_and_the_flag_completes_a_rename() -> None:
     deploy("shop", db=DATABASE)
-    deploy("shop", db={**DATABASE, "env": {"VERSION": "2"}})
+    deploy("shop", db=DATABASE | {"env": {"VERSION": "2"}})
     check("flotilla stop /db" in deploy("shop", pg=DATABASE, code=1), "the error has no next step")
     site.run("stop", "/db")
     deploy("shop", pg=DATABASE)
@@ -45,7 +45,7 @@ def the_cluster_rejects_a_second_server_and_the_flag_completes_a_rename() -> Non
 def any_program_stops_first_and_returns_if_its_successor_fails() -> None:
     deploy("wiki", old=SERVER)
     for _ in "the release fails", "the cluster rejects the failed release":
-        deploy("wiki", "--remove-orphans", new={**SERVER, "run": "exit 1"}, code=1)
+        deploy("wiki", "--remove-orphans", new=SERVER | {"run": "exit 1"}, code=1)
         check_ran_alone("old")
     deploy("wiki", "--remove-orphans", new=SERVER)
     check_ran_alone("new")

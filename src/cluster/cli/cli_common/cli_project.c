@@ -5,6 +5,7 @@
 #include "doc/doc.h"
 #include "file/file.h"
 #include "json_in/json_in.h"
+#include "mem/mem.h"
 #include "text/text.h"
 
 #include <stdio.h>
@@ -241,8 +242,7 @@ const char *cli_resolve_secret(const struct cli_work *work, struct cli_scope sco
     const size_t base_len =
         cli_is_derived_environment(scope.env) ? len - strlen(scope.env) - 1 : len;
     const size_t folder_len = strcspn(path, "/");
-    char *text = arena_alloc(work->call->arena, len + strlen(path) + 2);
-    check_allocated(text != NULL);
+    char *text = mem_alloc(len + strlen(path) + 2);
     for (size_t i = 0; i < len; i++) {
         text[i] = (char)(scope.project[i] == '_' ? '-' : scope.project[i]);
     }
@@ -251,7 +251,9 @@ const char *cli_resolve_secret(const struct cli_work *work, struct cli_scope sco
         path += folder_len + 1;
     }
     (void)snprintf(text + len, strlen(path) + 2, "/%s", path);
-    return text;
+    const char *resolved = keep_text(work, bytes_of_str(text));
+    mem_free(text);
+    return resolved;
 }
 
 /* ---- environments ---------------------------------------------------------------------------- */
