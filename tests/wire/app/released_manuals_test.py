@@ -92,7 +92,7 @@ def listed(value: Any) -> list[Any]:
 class Site:
     """A new cluster of one node, the stand-ins around it, and the distinct files of each kind."""
 
-    def __init__(self, stack: contextlib.ExitStack) -> None:
+    def start(self, stack: contextlib.ExitStack) -> None:
         (self.tls_port,) = rig.free_ports(1)
         self.fleet: Fleet = Fleet(PROGRAM, 1, lambda _: {"edges": 1, "secret_file": self.root / "secret", "gateway_proxies": BALANCER,
                                                          "gateway_tls": f"127.0.0.1:{self.tls_port}"})
@@ -141,7 +141,7 @@ class Site:
         wait_until("the file is in effect", lambda: self.get("mark.test", "/", {}).text() == mark)
 
 
-site: Site
+site = Site()
 
 
 def check_each(kind: str, at_least: int, check_file: Callable[[File], None]) -> None:
@@ -293,11 +293,11 @@ CASES = [gateway_files_are_accepted_and_their_routes_serve, service_files_are_ac
 
 
 def main() -> int:
-    global site
     with contextlib.ExitStack() as stack:
-        site = Site(stack)
+        site.start(stack)
         wait_until("the cluster knows that it is new", lambda: site.node.wait_status()["level"]["origin"] == released.NEWEST)
-        return int(rig.run_cases([case for case in CASES if not sys.argv[2:] or case.__name__ in sys.argv[2:]]))
+        status: int = rig.run_cases([case for case in CASES if not sys.argv[2:] or case.__name__ in sys.argv[2:]])
+    return status
 
 
 if __name__ == "__main__":

@@ -16,7 +16,7 @@ from collections.abc import Iterator
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / "lib"))
 import released  # noqa: E402
 import rig  # noqa: E402
-from fleet_rig import SERVICE, Fleet  # noqa: E402
+from fleet_rig import Fleet  # noqa: E402
 from rig import check, wait_until  # noqa: E402
 
 OWNER, GUEST = pwd.getpwnam("daemon"), pwd.getpwnam("nobody")
@@ -126,11 +126,11 @@ def the_router_is_replaced_when_its_connections_have_ended() -> str | None:
     if (old := released.program(released.LATEST)) is None:
         return released.why_missing()
     with running(old) as site:
-        site.instance("store", run=f"exec /usr/bin/python3 -ES {shutil.copy(SERVICE, site.fleet.root)}", user=GUEST.pw_name)
+        site.instance("store", run="exec /usr/bin/python3 -ES -m http.server $PORT --bind $HOST --protocol HTTP/1.1 --directory /usr", user=GUEST.pw_name)
         variables = dict(text.split("=", 1) for text in (site.instance("shop", **IDLE, needs=["store"]) / "environ").read_text().split("\0") if text)
         with contextlib.closing(http.client.HTTPConnection(variables["STORE_HOST"], int(variables["STORE_PORT"]), timeout=30)) as connection:
             check(get(connection) == 200, "the router does not relay")
-            site.upgrade("--keep")  # from feature version 5, an instance that starts needs the new router at once
+            site.upgrade("--keep")  # a higher feature version may need the new router at once
             site.instance("till", **IDLE, needs=["store"])  # starts only after the new server has heard from the router
             check(get(connection) == 200 and site.binaries("flotilla-router") == {old.resolve()}, "the connection was not kept")
             connection.close()
