@@ -694,6 +694,7 @@ static struct inode *inode_clone(struct mem_disk *to, const struct inode *from)
         const struct unsynced *write = CONTAINER_OF(link, struct unsynced, link);
         struct unsynced *copy = mem_alloc(sizeof(*copy) + write->size);
         memcpy(copy, write, sizeof(*copy) + write->size);
+        list_init(&copy->link);
         list_push_back(&inode->writes, &copy->link);
     }
     return inode;

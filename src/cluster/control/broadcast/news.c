@@ -258,6 +258,8 @@ void news_each_told(struct node_edge *edge, enum news_topic topic, news_visit_fn
 void news_listen(struct node_edge *edge, struct news_listener *listener)
 {
     struct news *news = node_news(edge);
+    CHECK(list_is_idle(&listener->link));
+    list_init(&listener->link);
     if (news != NULL) {
         list_push_back(&news->listeners, &listener->link);
     }
