@@ -40,7 +40,7 @@ struct perimeter {
     struct buf addresses;       /* of the members' host names: {name blob | address blob} ... */
     struct buf saved_addresses; /* the same as of the last plan, and as in their file */
 
-    /* False while the node can be rolled back to a version whose table sets no mark for the backstop. */
+    /* False while a rollback is possible, because an older table does not mark packets. */
     bool can_have_backstop;
     struct buf firewall_entries; /* for the clients' file and the listeners, as of the last scan */
     struct buf exposed_ports;    /* {service blob | port u16 | is_udp u8} ... */

@@ -335,8 +335,8 @@ static bool has_member_at(const struct perimeter *perimeter, const struct net_ad
     return false;
 }
 
-/* Connections and registrations outlast a node's removal, on both sides. A removed node never learns
- * that the instances of the other nodes have moved, so it does not forget their machines. */
+/* Connections and registrations outlast a node's removal, on both sides. A removed node never
+ * learns that the other nodes' instances have moved, so it does not forget their machines. */
 void perimeter_write_former_peers(struct perimeter *perimeter, bool is_removed, struct writer *plan)
 {
     const struct perimeter_member *self = find_self(perimeter);

@@ -63,8 +63,8 @@ bool netlink_set_link_option(const char *name, uint16_t option, uint32_t value);
 
 /* Aborts the TCP connections of all programs to these ports. Requires CAP_NET_ADMIN. */
 void sockets_abort_connections_to(uint32_t address, uint16_t first_port, uint16_t last_port);
-/* Aborts the TCP connections to `host` that their programs have closed, that may still send data, and
- * that have a port of `range` at either end. */
+/* Aborts the TCP connections to `host` that their programs have closed, that may still send data,
+ * and that have a port of `range` at either end. */
 void sockets_abort_orphans_to(const struct net_addr *host, const struct netplan_entry *range);
 
 /* ---- the machine's firewalls ----------------------------------------------------------------- */
@@ -331,8 +331,8 @@ void router_tunnel_init(struct router *router);
 void router_tunnel_apply_saved_plan(struct router *router);
 /* Blocks for some milliseconds if the tunnel's part of the plan has changed. */
 void router_tunnel_apply_plan(struct router *router, struct bytes plan);
-/* Call this before the router exits and removes the tunnel. The kernel would otherwise send the rest
- * of a dead program's data in clear text. */
+/* Call this before the router exits and removes the tunnel. The kernel would otherwise send the
+ * rest of a dead program's data in clear text. */
 void router_tunnel_discard_unsent_data(const struct router *router);
 /* Probes the peers, repairs the tunnel, and reports its state. */
 void router_tunnel_tick(struct router *router);

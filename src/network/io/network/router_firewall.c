@@ -209,7 +209,7 @@ void router_firewall_update(struct router *router)
     }
 }
 
-/* The backstop drops service traffic until the table is back, so each tick then checks the table. */
+/* The backstop drops service traffic until the table is back, so each tick checks the table. */
 void router_firewall_reload_if_missing(struct router *router)
 {
     struct router_firewall *firewall = &router->firewall;

@@ -116,7 +116,8 @@ enum netplan_entry_kind {
      * 0 on this machine. `port` is the number of its project, NETPLAN_FOREIGN or 0. */
     NETPLAN_CONTAINER,
     /* The targets, whose port may be 0 for all ports, belong to a replaced instance. Connections to
-     * them are reset `port` seconds after this entry has appeared. See also netplan_is_former_peer. */
+     * them are reset `port` seconds after this entry has appeared. See also
+     * netplan_is_former_peer. */
     NETPLAN_REPLACED,
     /* The port range is closed. If `slot` is 1, so are all other ports of isolated services.
      * `port` is 1 if the firewall has a backstop. */
@@ -245,8 +246,8 @@ static inline size_t netplan_target_count(struct bytes targets)
     return targets.len / NETPLAN_TARGET_BYTES;
 }
 
-/* True if `name` is the address of a machine that has left the tunnel with a removed node, and `slot`
- * its peer port. Older routers ignore such an entry, whereas they would reject a new kind. */
+/* True if `name` is the address of a machine that has left the tunnel with a removed node, and
+ * `slot` its peer port. Older routers ignore such an entry, but would reject a new kind. */
 bool netplan_is_former_peer(const struct netplan_entry *entry);
 /* Returns the target at `index`, which must be below netplan_target_count. */
 struct netplan_endpoint netplan_target_at(struct bytes targets, size_t index);

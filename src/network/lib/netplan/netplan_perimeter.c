@@ -4,8 +4,8 @@
  * port, its sender or its connection. Two further measures keep it from leaving in clear text: an
  * "unreachable" route that outlasts the link, and a filter that outlasts the routing rules.
  *
- * An ICMP error quotes a packet, so the routing rules send all errors into the tunnel, and the table
- * exempts those about the machine's other traffic (ADR 0194).
+ * An ICMP error quotes a packet, so the routing rules send all errors into the tunnel, and the
+ * table exempts those about the machine's other traffic (ADR 0194).
  *
  * Sources: nft(8), ip-rule(8), wg(8). */
 #include "netplan/netplan_priv.h"
