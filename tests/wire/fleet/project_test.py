@@ -228,7 +228,8 @@ def an_external_volume_must_exist() -> None:
 
 
 def another_application_cannot_take_a_project_by_its_name() -> None:
-    first = {"sql": {**JOB, "volumes": "rows", "env": {"OF": "first"}}, "memo": JOB, "till": JOB}
+    variables = {"OF": "first", "KEY": "secret:pin", "URL": "x:${secret:pin}@y"}
+    first = {"sql": {**JOB, "volumes": "rows", "generate_secrets": "pin", "env": variables}, "memo": JOB, "till": JOB}
     second = {"sql": {**JOB, "volumes": "rows", "env": {"OF": "second"}}, "memo": JOB, "feed": JOB}
     deploy("my-app", first)
     expect(deploy("my_app", {"other": JOB}, code=1), "secrets of the project my-app")

@@ -164,6 +164,39 @@ static bool is_same_value(const json_t *a, const json_t *b, const char *key)
                                    0;
 }
 
+/* A node stores secret:NAME as secret:LABEL/NAME, also in the middle of a value. */
+static bool is_stored_form(struct bytes stored, struct bytes written, struct bytes label)
+{
+    char text[sizeof("secret:/") + MANIFEST_NAME_MAX];
+    (void)snprintf(text, sizeof(text), "secret:%.*s/", BYTES_PRINT(label));
+    const struct bytes prefix = bytes_of_str(text);
+    while (stored.len > 0 && written.len > 0 && stored.data[0] == written.data[0]) {
+        const bool was_qualified = bytes_has_prefix(stored, prefix) &&
+                                   bytes_has_prefix(written, MANIFEST_SECRET) &&
+                                   !bytes_has_prefix(written, prefix);
+        stored = bytes_from(stored, was_qualified ? prefix.len : 1);
+        written = bytes_from(written, was_qualified ? MANIFEST_SECRET.len : 1);
+    }
+    return stored.len == 0 && written.len == 0;
+}
+
+static bool has_same_variables(const json_t *running, const json_t *written)
+{
+    char text[MANIFEST_NAME_MAX];
+    const struct bytes label =
+        manifest_project_label(bytes_of_str(client_text(running, "project")), text);
+    const json_t *stored = json_object_get(running, "env");
+    json_t *env = json_object_get(written, "env");
+    for (void *at = json_object_iter(env); at != NULL; at = json_object_iter_next(env, at)) {
+        const json_t *value = json_object_get(stored, json_object_iter_key(at));
+        if (value == NULL ||
+            !is_stored_form(json_in_text(value), json_in_text(json_object_iter_value(at)), label)) {
+            return false;
+        }
+    }
+    return json_object_size(stored) == json_object_size(env);
+}
+
 /* Returns the name of the service's image without its tag and digest. */
 static struct bytes image_repository(const json_t *file)
 {
@@ -184,7 +217,7 @@ static enum likeness compare_programs(const json_t *running, const json_t *writt
         !is_same_value(running, written, "run")) {
         return OTHER_PROGRAM;
     }
-    return is_same_value(running, written, "image") && is_same_value(running, written, "env") &&
+    return is_same_value(running, written, "image") && has_same_variables(running, written) &&
                    is_same_value(running, written, "route") &&
                    is_same_value(container, wanted, "args") &&
                    is_same_value(container, wanted, "entrypoint")
