@@ -226,7 +226,7 @@ struct disk *node_disk(const struct node *node);
 
 /* Like node_watch_add for all keys of the table, for a subscriber that is in no hurry. While
  * changes follow each other closely, they do not wake the edge thread: the callback runs up to
- * INBOX_POLL_EVERY late, but still before any read shows the change. */
+ * INBOX_POLL_EVERY late, but still before a consistent read shows the change. */
 ERR_CHECKED enum err node_lazy_watch_add(struct node_edge *edge, struct node_watch *watch,
                                          enum table_id table);
 /* Unregisters a watch that node_lazy_watch_add registered. Does nothing if it is not registered. */
