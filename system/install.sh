@@ -74,6 +74,7 @@ for name in $templates; do
     expand "$name" | put 644 "/usr/lib/systemd/system/$unit"
     [ ! -L "$link" ] || units="$units $unit"
 done
+expand watchdog.conf | put 644 /usr/lib/systemd/system/flotilla.service.d/watchdog.conf
 systemctl daemon-reload
 
 if systemctl --quiet is-active flotilla.service; then

@@ -8,6 +8,7 @@ foreach unit : ['flotilla.service', 'flotilla-services.service', 'flotilla-backu
     install_mode: 'rw-r--r--')
 endforeach
 install_data('flotilla-backup.timer', 'flotilla-wireguard.service', install_dir: get_option('unitdir'))
+install_data('watchdog.conf', install_dir: get_option('unitdir') / 'flotilla.service.d')
 install_data('sysusers.conf', rename: 'flotilla.conf', install_dir: 'lib/sysusers.d')
 configure_file(input: 'tmpfiles.conf.in', output: 'flotilla.conf', configuration: places, install_dir: 'lib/tmpfiles.d',
   install_mode: 'rw-r--r--')

@@ -55,6 +55,8 @@ export const summary = {
   '{0:text} receives no updates from a leader': '{0} 收不到 Leader 的更新',
   '{0:text} keeps losing contact with the cluster': '{0} 反复与集群失去联系',
   '{0:text} is overloaded': '{0} 过载',
+  'The {0:text} on {1:text} stopped responding': '{1} 上的 {0} 停止响应',
+  '{0:text} cannot isolate services, and starts no instances': '{0} 无法隔离服务，已停止启动实例',
   '{0:text} and {1:text} cannot reach each other': '{0} 与 {1} 之间网络不通',
   '{0:text} was removed from the cluster': '{0} 已从集群中移除',
   '{0:text} is lagging': '{0} 复制滞后',
@@ -90,6 +92,8 @@ export const cause = {
   'The node was briefly unreachable {0} times in a row.': '该节点已连续 {0} 次短暂不可达。',
   'The server runs late most of the time. It has extended its timeouts, so it detects failures more slowly.':
     '服务器持续处理不及时，已自动延长超时时间，因此故障检测会变慢。',
+  'It {0:text}.': '详情：{0}。',
+  'Running instances continue. The cause: {0:text}.': '运行中的实例不受影响。原因：{0}。',
   'The service {0:text} can connect directly to the instances of other projects, although a project is isolated: {1:text}.':
     '虽然有项目已隔离，服务 {0} 仍可直接连接其他项目的实例：{1}。',
   'The node\'s keys and the secrets of all services are readable by {0:text}: {1:text}.': '{0} 可以读取该节点的密钥和所有服务的密钥：{1}。',
@@ -170,6 +174,9 @@ export const step = {
   'Check whether the network of that machine drops large packets, as with a wrong MTU.': '检查该机器的网络是否丢弃大包，例如 MTU 配置有误。',
   'Check the server\'s log on that machine for restarts, and its network for packet loss.': '查看该机器上的服务器日志，确认是否发生过重启，并检查网络是否丢包。',
   'Give the server more CPU time, or set CPU limits on the services of that machine.': '为服务器分配更多 CPU，或为该机器上的服务设置 CPU 上限。',
+  'This problem ends a minute after the recovery. If it stays or returns, see "Hangs" in docs/guides/monitoring.md.':
+    '恢复一分钟后此问题自动消失。如果持续或反复出现，请参阅 docs/guides/monitoring.md 中的“Hangs”。',
+  'Correct the cause, and restart the server as root.': '排除原因后，以 root 身份重启服务器。',
   'Check the network and the firewalls between the two machines.': '检查两台机器之间的网络和防火墙。',
   'Check the network between the two machines for congestion.': '检查两台机器之间的网络是否拥塞。',
   'Check the disk and the kernel log of that machine.': '检查该机器的磁盘和内核日志。',

@@ -234,7 +234,7 @@ class Run:
                     found.append(command)
         for machine in self.cluster.all:
             found += [command for pid, command in processes_of(machine).items()
-                      if pid != machine.server.pid and not command.startswith(("flotilla-spawner", "flotilla-monitor"))]
+                      if pid != machine.server.pid and not command.startswith(("flotilla-spawner", "flotilla-spare", "flotilla-monitor"))]
             found += [line for line in machine.on("nft", "list", "tables").splitlines() if "flotilla-forwarding" not in line]
             found += [line for line in machine.on("ip", "-br", "link").splitlines() if not line.startswith(("lo ", "eth0"))]
         return found

@@ -21,6 +21,9 @@
       "The new process is serving. This process drains its connections and exits.")                \
     X(LOG_ROUTER_REPLACED, "router_replaced", INFO,                                                \
       "The server has ended the router of an earlier binary, and starts the current one.")         \
+    X(LOG_PROCESS_UNRESPONSIVE, "process_unresponsive", WARN,                                      \
+      "A thread or a process of Flotilla hung, was stopped or exited. The event names the part, "  \
+      "and what the node did. If no person or program has signaled the process, report a bug.")    \
     X(LOG_UPGRADE_FAILED, "upgrade_failed", ERROR,                                                 \
       "The new process exited before it was ready, so this process reopens its data directory. "   \
       "Check the log of the new process.")                                                         \

@@ -21,6 +21,7 @@ rows = {
   'wire_offsite': {'timeout': 900, 'priority': 1},
   'wire_operator_commands': {},
   'wire_replaced_settings': {},
+  'wire_hangs': {'timeout': 900, 'tags': ['slow'], 'priority': 1},
   'wire_problems': {'timeout': 600},
   'wire_production': {'timeout': 600},
   'wire_service_network': {'timeout': 900, 'tags': ['slow'], 'priority': 1},

@@ -11,6 +11,7 @@ import subprocess
 import sys
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / "lib"))
+import hang  # noqa: E402
 import images  # noqa: E402
 import machines  # noqa: E402
 import rig  # noqa: E402
@@ -393,11 +394,8 @@ def is_shim_of(entry, instance):
 def an_exclusive_container_ends_with_its_lease_while_its_shim_hangs():
     instance = worker("single", run="sleep 999", exclusive=True, lease="4s", stop={"grace": "1s"})
     shim, pids = int(status_of(instance["pid"], "PPid")), descendants(instance["pid"])
-    os.kill(shim, signal.SIGSTOP)
-    try:
+    with hang.held(shim):
         wait_until("its processes have ended", lambda: all(map(has_ended, pids)))
-    finally:
-        os.kill(shim, signal.SIGCONT)
     fleet.wait_ready("single", 1, lambda it: it["pid"] not in pids and it["cause"] == "lease_over")
     fleet.remove("single")
 

@@ -8,7 +8,7 @@ import sys
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / "lib"))
 from fleet_rig import Fleet, has_ended  # noqa: E402
-from rig import ask, check, run_cases, wait_until  # noqa: E402
+from rig import Node, ask, check, run_cases, wait_until  # noqa: E402
 
 OWNER, DAEMON = 65534, 1
 # As `flotilla upgrade` starts the next one: with what the server has kept.
@@ -42,6 +42,10 @@ def wait_warning(node, message):
     wait_until(f"it warns: {message}", lambda: message in warning(node) and message in node.log())
 
 
+def wait_problem(node: Node, text: str) -> None:
+    wait_until(f"it lists: {text}", lambda: text in ask(node.http, "GET", "/v1/flotilla/problems").text(), 60, 0.2)
+
+
 def the_spawner_is_handed_over_and_its_loss_is_reported():
     if os.geteuid() != 0:
         return "needs root"
@@ -66,17 +70,28 @@ def the_spawner_is_handed_over_and_its_loss_is_reported():
         fleet.wait("greedy", "root is refused", lambda service: "--run-as root" in str(service))
 
         signal.pidfd_send_signal(handle, signal.SIGKILL)
+        wait_until("the spawner ends", lambda: has_ended(spawner))
+        third = start(fleet, "third", user="daemon")
+        check(field(third, "Uid") == DAEMON, "the spare has not become a root spawner")
+        os.kill(field(first, "PPid"), signal.SIGSTOP)
+        for summary in ("The flotilla-spawner on", "The flotilla-shim first"):
+            wait_problem(node, summary)
+
+        os.killpg(spawner, signal.SIGKILL)  # the new spawner and its spare
         wait_warning(node, "the spawner was killed")
-        third = start(fleet, "third")
-        check(field(third, "Uid") == OWNER and field(third, "CapEff") == 0, "it has other rights than the owner")
+        wait_problem(node, "isolation_lost")
+        os.kill(field(third, "PPid"), signal.SIGKILL)
+        fleet.deploy("fourth", run="sleep 999", listen="none")
+        for name in ("third", "fourth"):
+            fleet.wait(name, "it waits", lambda service: "can no longer isolate" in str(service))
         upgrade(fleet, node)
         wait_warning(node, "had no spawner")
-        check(not any(map(has_ended, (first, second, third))), "a service has ended")
+        check(not any(map(has_ended, (first, second))), "a service has ended")
 
         node.stop()
         node.start()
         fleet.wait_leader()
-        fleet.remove("third")
+        check(field(fleet.wait_ready("fourth", 1)[0]["pid"], "Uid") != OWNER or not lacks_nothing, "it runs as the node's user")
         wait_until("the warning goes", lambda: not warning(node) if lacks_nothing else "spawner" not in warning(node))
     return None
 

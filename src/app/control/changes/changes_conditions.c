@@ -1,5 +1,5 @@
 /* Records the start and the end of conditions that nodes broadcast (news.h): firing alerts, open
- * circuit breakers, and anomalies. A condition lasts as long as any node reports it. */
+ * circuit breakers, anomalies and hangs. A condition lasts as long as any node reports it. */
 #include "changes/changes_priv.h"
 
 #include "anomaly/anomaly.h"
@@ -7,7 +7,13 @@
 #include "broadcast/news.h"
 #include "mem/mem.h"
 #include "node/node_ext.h"
+#include "problem_monitor/problem_monitor.h"
 #include "text/text.h"
+
+#include <stdio.h>
+
+/* No broadcast has this topic. Hangs come from the list of problems. */
+#define TOPIC_OF_HANGS ((enum news_topic)0)
 
 struct tracked_alert_breaker_or_anomaly {
     struct map_node by_key;
@@ -46,6 +52,13 @@ static void record_condition_start_or_end(struct changes *c,
         const struct log_field fields[] = {{"rule", key}};
         changes_record_event(c, now_ms, starts ? LOG_RULE_FIRING : LOG_RULE_RESOLVED,
                              FIELDS(fields));
+    } else if (one->topic == TOPIC_OF_HANGS) {
+        const size_t end = bytes_find(key, '\n');
+        const struct log_field fields[] = {{"member", bytes_of(key.data, end)},
+                                           {"part", bytes_from(key, end + 1)}};
+        if (starts) {
+            changes_record_event(c, now_ms, LOG_PROCESS_UNRESPONSIVE, FIELDS(fields));
+        }
     } else if (one->topic == NEWS_ANOMALIES) {
         const struct log_field fields[] = {{"service", bytes_from(key, 1)}, {"since", since}};
         changes_record_event(c, now_ms, ANOMALY_EVENTS[key.data[0]][starts], FIELDS_KNOWN(fields));
@@ -104,6 +117,20 @@ static void visit_anomaly_report(void *context, const struct news_fact *fact)
     }
 }
 
+static void visit_hangs(struct changes *c)
+{
+    char key[2 * PROBLEM_VALUE_MAX + 2];
+    const struct problem_list *problems = problems_current(c->controller.node);
+    for (size_t i = 0; i < problems->count; i++) {
+        const struct problem *problem = &problems->at[i];
+        if (problem->code == PROBLEM_PROCESS_UNRESPONSIVE) {
+            (void)snprintf(key, sizeof(key), "%.*s\n%.*s", BYTES_PRINT(problem->subject),
+                           BYTES_PRINT(problem->part));
+            mark_condition_active(c, TOPIC_OF_HANGS, bytes_of_str(key), bytes_of(NULL, 0));
+        }
+    }
+}
+
 /* Removes the conditions that the last pass did not find, and records their end if `records`. */
 static void remove_ended_conditions(struct changes *c, bool records)
 {
@@ -131,6 +158,7 @@ void changes_scan_conditions(struct changes *c)
         news_each(edge, NEWS_ANOMALIES, visit_anomaly_report, c);
         news_each(edge, NEWS_BREAKERS, visit_breaker_report, c);
         news_each(edge, NEWS_ALERTS, visit_firing_alert, c);
+        visit_hangs(c);
         remove_ended_conditions(c, true);
     }
 }

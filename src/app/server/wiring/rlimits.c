@@ -22,7 +22,7 @@ enum {
     FILES_MIN = 256,
     THREAD_STACK_BYTES = 8 * 1024 * 1024,
     /* Threads other than the edge threads: 20 workers, core, apply, controller, and helpers. */
-    SERVER_THREADS = 28,
+    SERVER_THREADS = 29,
     SERVER_HEAP_BYTES = 128 * 1024 * 1024,
     AGENT_THREADS = 2,
     AGENT_HEAP_BYTES = 64 * 1024 * 1024

@@ -18,9 +18,11 @@
 #include "client/client.h"
 #include "journal/journal.h"
 #include "loop/loop.h"
+#include "loop/loop_progress.h"
 #include "net/net.h"
 #include "network/router.h"
 #include "process/process.h"
+#include "process/watchdog.h"
 #include "shim/shim.h"
 #include "shim/spawner.h"
 #include "supervisor/supervisor.h"
@@ -370,7 +372,8 @@ static enum err start(struct server *server, struct err_note *note)
     }
     if (before >= 0) {
         if (err == ERR_OK) {
-            upgrade_say(before, UPGRADE_SERVING, "");
+            upgrade_say(before, UPGRADE_SERVING,
+                        watchdog_is_supervised() ? UPGRADE_HAS_WATCHDOG : "");
         }
         (void)close(before);
     }
@@ -476,7 +479,9 @@ static bool hand_over(struct server *server)
     }
     log_event(LOG_UPGRADE_BEGUN, "pid=%d", pid);
     upgrade_say_free(next, server->sockets, server->socket_count, server->spawner->fd);
+    watchdog_set_successor(pid);
     bool spoke = hear_next(server, next, &message);
+    watchdog_set_successor(0);
     (void)close(next);
     if (!spoke) {
         return false;
@@ -486,6 +491,7 @@ static bool hand_over(struct server *server)
         take_back(server);
         return true;
     }
+    watchdog_hand_over(strcmp(message.text, UPGRADE_HAS_WATCHDOG) == 0 ? pid : 0);
     log_event(LOG_UPGRADE_DONE, "pid=%d", pid);
     char text[64];
     (void)snprintf(text, sizeof(text), "process %d has taken over from %d", pid, (int)getpid());
@@ -593,6 +599,9 @@ static bool run_once(const struct server_plan *plan, struct spawner *spawner, in
     struct err_note note = {{0}};
     enum err err = start(&server, &note);
     check_note_started();
+    if (err == ERR_OK) {
+        watchdog_arm();
+    }
     if (err == ERR_OK && plan->owner != NULL) {
         plan->owner->serves(plan->owner);
     }
@@ -654,8 +663,14 @@ int server_run(const struct server_plan *plan)
     const struct sigaction on_power = {.sa_handler = on_machine_shutdown, .sa_flags = SA_RESTART};
     (void)sigaction(SIGPWR, &on_power, NULL);
     (void)sigaction(SIGURG, &on_power, NULL);
+    loop_progress_name_thread("main thread", false);
+    if (!plan->cluster.take_over) {
+        watchdog_arm();
+    }
+    watchdog_start(plan->cluster.node.data_dir);
     for (int run = 0; run < RUNS_MAX && run_once(plan, &spawner, &status); run++) {
     }
+    watchdog_stop();
     spawner_done(&spawner);
     return status;
 }

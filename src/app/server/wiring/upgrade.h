@@ -26,6 +26,9 @@
 
 #include <limits.h>
 
+/* The text of UPGRADE_SERVING if the new server sends keep-alive messages to systemd. */
+#define UPGRADE_HAS_WATCHDOG "watchdog"
+
 enum upgrade_word {
     UPGRADE_NOTHING, /* no message has been received yet */
     UPGRADE_TAKE_OVER = 1,

@@ -91,6 +91,9 @@ static enum membership_check_result query_peers_for_membership(struct node_remov
         const struct node_peer_cfg *peer = &m->peers.list[i];
         struct err_note note = {{0}};
         struct net_addr addr;
+        while (recv(MONITOR_FD, &(char){0}, 1, MSG_DONTWAIT) == 1) {
+            /* reading the server's pings shows progress */
+        }
         if (peer->id != m->identity.node_id &&
             net_addr_parse(bytes_of_str(peer->peer_addr), &addr) == ERR_OK &&
             peers_look(m->secret_file[0] != '\0' ? &m->ring : NULL, &addr, m->identity.storage_id,
@@ -211,8 +214,10 @@ void orphans_monitor_main(int argc, char **argv)
         (void)flock(dirfd(shims), LOCK_SH);
     }
     for (uint8_t byte = 0; read(MONITOR_FD, &byte, 1) == 1;) {
-        byte = (uint8_t)confirm_membership(m);
-        (void)send(MONITOR_FD, &byte, 1, MSG_NOSIGNAL);
+        if (byte != 0) {
+            byte = (uint8_t)confirm_membership(m);
+            (void)send(MONITOR_FD, &byte, 1, MSG_NOSIGNAL);
+        }
     }
     if (shims != NULL) {
         stop_services_if_node_is_removed(m, shims, path);

@@ -37,6 +37,15 @@
       "The server runs late most of the time. It has extended its timeouts, so it detects "        \
       "failures more slowly.",                                                                     \
       "Give the server more CPU time, or set CPU limits on the services of that machine.")         \
+    X(PROBLEM_PROCESS_UNRESPONSIVE, "process_unresponsive", NODE, WARNING, 0, IS_LOCAL,            \
+      "The {part} on {subject} stopped responding",                                                \
+      "It {detail}.",                                                                              \
+      "This problem ends a minute after the recovery. If it stays or returns, see \"Hangs\" in "   \
+      "docs/guides/monitoring.md.")                                                                \
+    X(PROBLEM_ISOLATION_LOST, "isolation_lost", NODE, CRITICAL, 0, IS_LOCAL | IS_PUBLIC,           \
+      "{subject} cannot isolate services, and starts no instances",                                \
+      "Running instances continue. The cause: {detail}.",                                          \
+      "Correct the cause, and restart the server as root.")                                        \
     X(PROBLEM_LINK_DOWN, "link_down", NODE, WARNING, 15,                                           \
       IS_LOCAL | IS_PUBLIC | IS_NODE | AFTER_NODE,                                                 \
       "{subject} and {part} cannot reach each other",                                              \

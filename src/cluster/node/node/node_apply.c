@@ -8,6 +8,7 @@
 #include "check/check.h"
 #include "clk/clk_now.h"
 #include "log/log.h"
+#include "loop/loop_progress.h"
 #include "machine_hooks/machine_hooks.h"
 #include "mem/mem.h"
 #include "node/node_priv.h"
@@ -627,6 +628,7 @@ bool node_apply_submit(struct node *node, struct apply_work *work)
 static void *thread_main(void *arg)
 {
     struct node *node = arg;
+    loop_progress_name_thread("apply thread", false);
     loop_run(node->apply.loop);
     work_until_idle(node);
     return NULL;

@@ -5,6 +5,7 @@
 #include "check/check.h"
 #include "log/log.h"
 #include "loop/loop_delay.h"
+#include "loop/loop_progress.h"
 #include "mem/mem.h"
 #include "node/node_priv.h"
 #include "write_back/write_back.h"
@@ -664,6 +665,7 @@ static void drain(struct node *node)
 static void *thread_main(void *arg)
 {
     struct node *node = arg;
+    loop_progress_name_thread("core thread", true);
     loop_run(node->core.loop);
     drain(node);
     return NULL;

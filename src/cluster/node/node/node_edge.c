@@ -2,6 +2,7 @@
 #include "check/check.h"
 #include "log/log_queue.h"
 #include "loop/loop_delay.h"
+#include "loop/loop_progress.h"
 #include "mem/mem.h"
 #include "node/node_priv.h"
 #include "process/process.h"
@@ -300,9 +301,11 @@ static void on_lanes_closed(void *self)
 static void *thread_main(void *arg)
 {
     struct node_edge *edge = arg;
-    if (edge != node_duties(edge->node)) {
+    const bool is_controller = edge == node_duties(edge->node);
+    if (!is_controller) {
         log_queue_use();
     }
+    loop_progress_name_thread(is_controller ? "controller thread" : "I/O thread", is_controller);
     loop_run(edge->loop);
     bool closed = edge->resting;
     if (!closed) {

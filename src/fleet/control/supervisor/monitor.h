@@ -5,9 +5,9 @@
  * supervisor_removal.c starts the monitor; its code is in the cleanup module.
  *
  * Arguments: MONITOR_NAME, the data directory, and the secret file or "". MONITOR_FD is a socket to
- * the server. The server sends any byte as a request, and receives an enum membership_check_result
- * as one byte. MONITOR_SHIMS_FD is the directory DATA/shims, and is closed if that does not
- * exist. */
+ * the server. The server sends a zero byte as a ping and any other byte as a request, and receives
+ * an enum membership_check_result as one byte. MONITOR_SHIMS_FD is the directory DATA/shims, and is
+ * closed if that does not exist. */
 #ifndef SUPERVISOR_MONITOR_H
 #define SUPERVISOR_MONITOR_H
 

@@ -80,6 +80,7 @@ static void open_supervisor(struct controller *controller)
     problem_source_register(controller->node, &s->problem_source);
     supervisor_shims_open(s);
     supervisor_network_open(s);
+    supervisor_hangs_open(s);
     on_node_event(controller, NODE_EVENT_LAGGED);
 }
 
@@ -118,6 +119,7 @@ static void close_supervisor(struct controller *controller)
     tunnel_handler_remove(s->deps.tunnels, &s->exec);
     tunnel_handler_remove(s->deps.tunnels, &s->port);
     problem_source_remove(controller->node, &s->problem_source);
+    supervisor_hangs_close(s);
     supervisor_reports_close(s);
     supervisor_outputs_close(s);
     for (struct map_node *next = map_next(&s->instances, NULL); next != NULL;) {

@@ -3,8 +3,8 @@
 #include "ingest/ingest_service.h"
 #include "manifest/manifest_volume.h"
 #include "mem/mem.h"
+#include "shim/spawner.h"
 #include "supervisor/supervisor_priv.h"
-#include "supervisor/supervisor_static_site.h"
 #include "text/text.h"
 
 #include <stdatomic.h>
@@ -134,16 +134,18 @@ void supervisor_set_shutting_down(bool is_shutting_down)
     atomic_store(&is_machine_shutting_down, is_shutting_down);
 }
 
-/* Returns true if the action would lead to a start while the machine shuts down. */
+/* Returns true if the action would lead to a start while the machine shuts down, or while the node
+ * has lost its isolation. */
 static bool hold_back_start(struct supervised_instance *it, enum lifecycle_action action)
 {
-    static const char MESSAGE[] = "the machine is shutting down";
+    const bool is_unsafe = spawner_has_lost_isolation(it->supervisor->deps.spawner);
+    const char *message = is_unsafe ? SUPERVISOR_ISOLATION_LOST : "the machine is shutting down";
     const bool is_held =
         (action == LIFECYCLE_PREPARE || action == LIFECYCLE_CLAIM || action == LIFECYCLE_START) &&
-        atomic_load(&is_machine_shutting_down);
-    const bool has_message = it->text != NULL && strcmp(it->text, MESSAGE) == 0;
+        (is_unsafe || atomic_load(&is_machine_shutting_down));
+    const bool has_message = it->text != NULL && strcmp(it->text, message) == 0;
     if (is_held != has_message) {
-        supervised_set_status_message(it, bytes_of_str(is_held ? MESSAGE : ""));
+        supervised_set_status_message(it, bytes_of_str(is_held ? message : ""));
     }
     if (!is_held) {
         return false;

@@ -542,6 +542,11 @@ static enum err collect_problems(struct problem_source *source, struct problem_l
     if (is_secured) {
         add_unisolated_services_problem(s, found);
     }
+    if (!s->cfg.is_off && spawner_has_lost_isolation(s->deps.spawner)) {
+        const char *cause = spawner_explain_no_isolation(s->deps.spawner);
+        problem_add(found, &(struct problem){.code = PROBLEM_ISOLATION_LOST,
+                                             .params = {PROBLEM_STRING("detail", cause)}});
+    }
     add_exposed_secret_problem(s, found);
     return ERR_OK;
 }
@@ -567,6 +572,7 @@ void supervisor_isolation_open(struct supervisor *s)
     buf_done(&contents);
     begin_isolation_if_possible(s);
     save_files_if_changed(s);
+    s->deps.spawner->has_isolated = isolation->has_begun;
     isolation->problem_source =
         (struct problem_source){.name = "isolation", .collect = collect_problems};
     problem_source_register(s->controller.node, &isolation->problem_source);

@@ -10,7 +10,6 @@
 #include "secret_manager/secret_manager.h"
 #include "supervisor/supervisor_network.h"
 #include "supervisor/supervisor_priv.h"
-#include "supervisor/supervisor_static_site.h"
 #include "supervisor/supervisor_telemetry.h"
 #include "supervisor/supervisor_volume.h"
 #include "text/text.h"

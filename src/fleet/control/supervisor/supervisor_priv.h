@@ -18,6 +18,7 @@
  *   supervisor_router.c         keeps the router (network/router.h) supplied with the plan
  *   supervisor_shims.c          the shims' status reports, their saved data, and identities
  *   supervisor_eviction.c       reports of instances that were stopped for their disk use
+ *   supervisor_hangs.c          whether the node's helper processes make progress
  *   supervisor_probe.c          readiness and liveness probes
  *   supervisor_registration.c   registration in the service registry
  *   supervisor_exec.c           `flotilla exec` and `flotilla connect`
@@ -42,6 +43,7 @@
 #include "place/place.h"
 #include "port_allocator/port_allocator.h"
 #include "problem_monitor/problem_monitor.h"
+#include "process/stall.h"
 #include "service_identity/service_identity.h"
 #include "shim/shim.h"
 #include "supervisor/supervisor.h"
@@ -245,6 +247,19 @@ struct recent_eviction {
     clk_ns until; /* when it is no longer listed as a problem */
 };
 
+/* The state of supervisor_hangs.c. */
+struct supervisor_hang_watch {
+    struct loop_timer timer;
+    struct problem_source problem_source;
+    uint64_t checks;
+    struct stall_counter spawner;
+    struct stall_counter router;
+    struct stall_counter monitor;
+    struct stall_counter wireguard;
+    int wireguard_socket; /* the connection of the latest query, or -1 */
+    clk_ns without_root;
+};
+
 /* The state of supervisor_isolation.c. */
 struct supervisor_isolation {
     struct buf releases; /* `created_ms` of each release that keeps the node's user, as u64 */
@@ -274,6 +289,7 @@ struct supervisor {
     struct shim_manager *shims;
     struct err_note broken; /* the reason why `shims` is NULL */
     struct supervisor_isolation isolation;
+    struct supervisor_hang_watch hangs;
     enum place_container_support containers;
     uint64_t generation;
     uint32_t closing; /* number of components that have not finished closing */
@@ -447,7 +463,28 @@ bool supervised_image_prepare(struct supervised_instance *it);
 const struct image_config *supervised_image_config(struct supervised_instance *it);
 void supervised_image_release(struct supervised_instance *it);
 
+/* supervisor_static_site.c. These functions leave other instances than static sites unchanged. */
+/* Requests the directories of earlier releases, which keeps them on this node until
+ * supervised_static_free_old_releases. A file server that has outlived the node's process needs
+ * this too. */
+void supervised_static_pin_old_releases(struct supervised_instance *it);
+/* Like supervised_static_pin_old_releases, and returns false while the instance waits for the
+ * directories. */
+bool supervised_static_await_old_releases(struct supervised_instance *it);
+void supervised_static_free_old_releases(struct supervised_instance *it);
+/* Sets the command of `spec`, allocated in `texts`, and adds the server's descriptors to `sockets`.
+ * The caller closes the first `spec->socket_count` of them, also after a failure. */
+ERR_CHECKED enum err supervised_static_fill_spec(const struct supervised_instance *it,
+                                                 struct arena *texts,
+                                                 struct shim_inherited_socket *sockets,
+                                                 struct shim_spec *spec, struct err_note *note);
+
+/* supervisor_hangs.c */
+void supervisor_hangs_open(struct supervisor *s);
+void supervisor_hangs_close(struct supervisor *s);
+
 /* supervisor_isolation.c */
+#define SUPERVISOR_ISOLATION_LOST "the node can no longer isolate services: see flotilla status"
 void supervisor_isolation_open(struct supervisor *s);
 void supervisor_isolation_close(struct supervisor *s);
 /* Call this when the instance's shim changes. If the instance runs as the node's user, it updates

@@ -10,6 +10,7 @@
 #include "process/machine.h"
 #include "rollout/rollout.h"
 #include "runtimes/runtimes.h"
+#include "shim/spawner.h"
 #include "supervisor/supervisor_network.h"
 #include "supervisor/supervisor_priv.h"
 #include "text/text.h"
@@ -317,7 +318,9 @@ static void encode_resource_offer(const struct supervisor *s, struct buf *to)
         .instances = ports < OFFERED_INSTANCES_MAX ? ports : OFFERED_INSTANCES_MAX,
         .labels = bytes_of_str(labels),
         .refusal =
-            bytes_of_str(s->cfg.is_off ? "deployments are disabled (--fleet off)" : s->broken.text),
+            bytes_of_str(s->cfg.is_off ? "deployments are disabled (--fleet off)"
+                         : spawner_has_lost_isolation(s->deps.spawner) ? SUPERVISOR_ISOLATION_LOST
+                                                                       : s->broken.text),
         .warning = bytes_of_str(warning)};
     CHECK_OK(fleet_node_offer_encode(cfg->id, &offer, to));
 }

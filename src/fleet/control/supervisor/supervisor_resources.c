@@ -2,7 +2,6 @@
 #include "mem/mem.h"
 #include "supervisor/supervisor_network.h"
 #include "supervisor/supervisor_priv.h"
-#include "supervisor/supervisor_static_site.h"
 #include "supervisor/supervisor_volume.h"
 
 #define PRIMARY_RETRY_DELAY CLK_MS(50)

@@ -13,7 +13,6 @@
 #include "log/log.h"
 #include "mem/mem.h"
 #include "netplan/netplan.h"
-#include "shim/shim_origin.h"
 #include "supervisor/supervisor_priv.h"
 #include "supervisor/supervisor_telemetry.h"
 

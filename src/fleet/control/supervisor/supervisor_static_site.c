@@ -1,8 +1,8 @@
-/* Prepares the start of a static site's file server. See supervisor_static_site.h and ADR 0079.
+/* Prepares the start of a static site's file server. See supervisor_priv.h and ADR 0079.
  *
  * The server's descriptors are passed as inherited sockets, which the spawner of any version
  * supports. An earlier release that is not available delays the start, but never prevents it. */
-#include "supervisor/supervisor_static_site.h"
+#include "supervisor/supervisor_priv.h"
 
 #include "mem/mem.h"
 #include "static_server/static_server.h"

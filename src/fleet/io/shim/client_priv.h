@@ -4,6 +4,7 @@
 #ifndef SHIM_CLIENT_PRIV_H
 #define SHIM_CLIENT_PRIV_H
 
+#include "process/stall.h"
 #include "shim/spawner.h"
 #include "shim/wire.h"
 
@@ -74,6 +75,7 @@ struct shim {
     struct pending_probe_command probes[SHIM_PROBES];
     struct loop_timer timer;
     clk_ns pause; /* delay before the next retry */
+    struct stall_counter stall;
 };
 
 /* Opens the shim's file that has the suffix `ending`. Returns the descriptor, or -1 on failure. */

@@ -463,8 +463,7 @@ void launch_kill_group(struct launched_process *launched)
     wire_close_fd(&launched->lifeline[1]);
 }
 
-/* Returns the next PID in the /proc listing. At the end, closes `proc` and returns 0. */
-static pid_t next_pid_in_listing(DIR *proc)
+pid_t launch_next_pid(DIR *proc)
 {
     const struct dirent *entry = NULL;
     while (proc != NULL && (entry = readdir(proc)) != NULL) {
@@ -482,7 +481,7 @@ static pid_t next_pid_in_listing(DIR *proc)
 void launch_kill_children(bool (*is_spared)(pid_t child))
 {
     DIR *proc = opendir("/proc");
-    for (pid_t pid = next_pid_in_listing(proc); pid > 0; pid = next_pid_in_listing(proc)) {
+    for (pid_t pid = launch_next_pid(proc); pid > 0; pid = launch_next_pid(proc)) {
         siginfo_t info;
         /* A child keeps its PID until it is reaped, so the signal cannot hit an unrelated
          * process. */
@@ -533,8 +532,7 @@ static void list_children(pid_t pid, struct buf *list)
     (void)snprintf(path, sizeof(path), "/proc/%d/task", (int)pid);
     DIR *threads = opendir(path);
     enum err err = ERR_OK;
-    for (pid_t thread = next_pid_in_listing(threads); thread > 0;
-         thread = next_pid_in_listing(threads)) {
+    for (pid_t thread = launch_next_pid(threads); thread > 0; thread = launch_next_pid(threads)) {
         (void)snprintf(path, sizeof(path), "/proc/%d/task/%d/children", (int)pid, (int)thread);
         buf_clear(&children);
         if (err == ERR_OK && file_read(path, &children, NULL) == ERR_OK) {
@@ -567,7 +565,7 @@ void launch_measure_usage(pid_t group, clk_ns *cpu, uint64_t *memory)
 {
     if (access("/proc/thread-self/children", R_OK) != 0) {
         DIR *proc = group > 0 ? opendir("/proc") : NULL;
-        for (pid_t pid = next_pid_in_listing(proc); pid > 0; pid = next_pid_in_listing(proc)) {
+        for (pid_t pid = launch_next_pid(proc); pid > 0; pid = launch_next_pid(proc)) {
             if (getpgid(pid) == group) {
                 add_process_usage(pid, cpu, memory);
             }

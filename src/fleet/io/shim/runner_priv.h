@@ -10,6 +10,7 @@
  *   mount_namespace.c    the instance's mounts
  *   container_monitor.c  an instance that is a container
  *   exec.c               commands that `flotilla exec` runs in the instance
+ *   spawner_watch.c      in the spawner: its spare, and stopped or hung processes
  *   launch.c             from fork to exec; finding and killing processes
  *
  * line_splitter.c, resource_guard.c, secret_redaction.c, spool.c and wire.c have their own headers.
@@ -24,6 +25,8 @@
 #include "shim/wire.h"
 #include "stack_trace/stack_trace.h"
 #include "volume/volume.h"
+
+#include <dirent.h>
 
 /* Directory for the state directories and user ID reservations of services. Only root can write to
  * it. */
@@ -177,6 +180,21 @@ struct instance_runner {
     clk_ns until;               /* end of the stop grace period, or of the restart backoff */
 };
 
+/* ---- spawner_watch.c ------------------------------------------------------------------------- */
+
+/* Forks a spare if there is none, which calls `on_forked`. Returns false in the spawner. Returns
+ * true in the spare, once that has to become the spawner. */
+bool spawner_watch_keep_spare(void (*on_forked)(void));
+bool spawner_watch_is_spare(pid_t child);
+void spawner_watch_end_spare(void);
+/* Waits for a request, for the signalfd `signals`, or for a ping of the spare, which it handles. */
+void spawner_watch_wait(int signals);
+/* Serves an INSPECT request. The descriptors are borrowed. */
+void spawner_watch_inspect(uid_t owner, const struct wire_inspection *request, int reply,
+                           int data_dir);
+/* Closes the descriptors that a child of the spawner must not keep. */
+void spawner_watch_close(void);
+
 /* ---- shim_main.c ----------------------------------------------------------------------------- */
 
 /* Runs the shim and never returns. Called in a child of the spawner, with all signals blocked;
@@ -328,6 +346,8 @@ bool launch_leave_pid_namespace(void);
 /* Signals the run's warden (the process that enforces its lease), if there is one, to exit as soon
  * as it has no children left. */
 void launch_stop_lease_watchdog(const struct launched_process *launched);
+/* Returns the next PID in the /proc listing. At the end, closes `proc` and returns 0. */
+pid_t launch_next_pid(DIR *proc);
 /* Sends SIGKILL to all children of this process, except those for which `is_spared` returns true.
  * `is_spared` may be NULL. */
 void launch_kill_children(bool (*is_spared)(pid_t child));

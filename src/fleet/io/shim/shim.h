@@ -366,4 +366,23 @@ uint64_t shim_read_output(struct shim *shim, uint64_t from, shim_line_fn *visit,
  * After a server crash, lines may be delivered again, with the same timestamps. */
 void shim_acknowledge_output(struct shim *shim, uint64_t offset);
 
+struct shim_origin {
+    uint32_t uid;
+    uint64_t cgroup; /* the ID of its cgroup in version 2; 0 if it has none */
+};
+
+/* Finds the user and the cgroup of an instance that is not a container. The server may be unable to
+ * see the instance in /proc, and the shim may be from an older version, so both are read from the
+ * directories that the shim has made. Call this after the shim has reported its status. */
+struct shim_origin shim_find_origin(const struct shim *shim);
+
+/* Calls stall_ping (process/stall.h) with the shim's own counter. */
+bool shim_ping(struct shim *shim);
+struct stall_counter *shim_stall_counter(struct shim *shim);
+/* True if the server has requested the end of the current run. */
+bool shim_is_run_to_end(const struct shim *shim);
+/* Requests that the spawner resume the node's stopped helper processes, and kill the helper `hung`
+ * unless that is "". Call it only after spawner_finish_inspection has returned true. */
+void shims_start_inspection(struct shim_manager *shims, const char *data_dir, const char *hung);
+
 #endif

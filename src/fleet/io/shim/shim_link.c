@@ -5,10 +5,10 @@
  * callbacks as their last action, because a callback may free the shim that it is given. */
 #include "shim/client_priv.h"
 #include "shim/runner_priv.h"
-#include "shim/shim_origin.h"
 
 #include "mem/mem.h"
 #include "network/router.h"
+#include "process/watchdog.h"
 #include "shim/spool.h"
 
 #include <errno.h>
@@ -121,6 +121,25 @@ static enum err send_spawner_request(struct shim *shim)
         on_spawner_gone(shims);
     }
     return err;
+}
+
+void shims_start_inspection(struct shim_manager *shims, const char *data_dir, const char *hung)
+{
+    struct spawner *spawner = shims->cfg.spawner;
+    const struct wire_message message = {
+        .kind = WIRE_INSPECT,
+        .inspection = {.part = bytes_of_str(hung), .is_supervised = watchdog_is_supervised()}};
+    int pair[2];
+    if (link_connect_spawner(shims, NULL) != ERR_OK ||
+        socketpair(AF_UNIX, SOCK_SEQPACKET | SOCK_CLOEXEC, 0, pair) != 0) {
+        return;
+    }
+    struct wire_passed_fds fds = {{pair[1], open(data_dir, O_PATH | O_DIRECTORY | O_CLOEXEC)}, 2};
+    spawner->inspection = pair[0];
+    if (wire_send(spawner->fd, &message, &fds) != ERR_OK) {
+        wire_close_fd(&spawner->inspection);
+    }
+    wire_fds_close(&fds);
 }
 
 /* ---- the router ------------------------------------------------------------------------------ */
@@ -269,6 +288,22 @@ enum err shim_send_exec_socket(struct shim *shim, int socket)
                ? ERR_CLOSED
                : wire_send(shim->link->fd, &(struct wire_message){.kind = WIRE_EXEC},
                            &(struct wire_passed_fds){{socket}, 1});
+}
+
+bool shim_ping(struct shim *shim)
+{
+    return stall_ping(&shim->stall,
+                      shim->link != NULL && shim->cleanups == 0 ? shim->link->fd : -1);
+}
+
+struct stall_counter *shim_stall_counter(struct shim *shim)
+{
+    return &shim->stall;
+}
+
+bool shim_is_run_to_end(const struct shim *shim)
+{
+    return shim->control.stop || shim->control.fail == shim->status.starts;
 }
 
 static void on_shim_io_timer(struct loop_timer *timer)

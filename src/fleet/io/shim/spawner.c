@@ -4,6 +4,7 @@
 
 #include "container/container.h"
 #include "process/owner.h"
+#include "process/watchdog.h"
 #include "shim/client_priv.h"
 
 #include <errno.h>
@@ -25,8 +26,10 @@ enum {
 
 void spawner_init(struct spawner *spawner, const char *users)
 {
-    *spawner = (struct spawner){
-        .fd = -1, .users = users != NULL ? users : "", .runtime = CONTAINER_RUNTIME};
+    *spawner = (struct spawner){.fd = -1,
+                                .inspection = -1,
+                                .users = users != NULL ? users : "",
+                                .runtime = CONTAINER_RUNTIME};
 }
 
 /* Executes the spawner. Returns 0 or an errno value. The spawner inherits no descriptor except its
@@ -111,8 +114,17 @@ enum err spawner_keep_root(struct spawner *spawner, const char *dir, struct err_
     return ERR_OK;
 }
 
+/* `was_missing` alone is no proof, because a unit can give any server the same capability. */
+static bool lacks_needed_root(const struct spawner *spawner)
+{
+    return spawner_has_lost_root(spawner) && (spawner->was_killed || spawner->has_isolated);
+}
+
 enum err spawner_ensure_running(struct spawner *spawner, struct err_note *note)
 {
+    if (lacks_needed_root(spawner)) {
+        return err_note_set(note, ERR_IO, "%s", spawner_explain_no_isolation(spawner));
+    }
     return spawner->fd >= 0 ? ERR_OK : start_spawner(spawner, geteuid(), getegid(), note);
 }
 
@@ -124,6 +136,48 @@ bool spawner_has_root(const struct spawner *spawner)
 bool spawner_has_lost_root(const struct spawner *spawner)
 {
     return !spawner_has_root(spawner) && (spawner->was_killed || spawner->was_missing);
+}
+
+bool spawner_has_lost_isolation(const struct spawner *spawner)
+{
+    return lacks_needed_root(spawner) ||
+           (spawner->has_isolated && geteuid() != 0 && spawner_has_root(spawner) &&
+            spawner->isolation != WIRE_ISOLATION_WORKS);
+}
+
+bool spawner_needs_restart(const struct spawner *spawner)
+{
+    return lacks_needed_root(spawner) ||
+           (spawner_has_lost_isolation(spawner) && spawner->isolation == WIRE_ISOLATION_UNKNOWN);
+}
+
+bool spawner_kill(const struct spawner *spawner)
+{
+    return spawner->child > 0 && kill(spawner->child, SIGKILL) == 0;
+}
+
+bool spawner_finish_inspection(struct spawner *spawner)
+{
+    uint8_t packet[WIRE_PACKET_MAX];
+    char part[WATCHDOG_PART_BYTES];
+    struct wire_message message;
+    /* The socket does not close when a spare takes over. */
+    if (spawner->child > 0 && waitpid(spawner->child, NULL, WNOHANG) != 0) {
+        spawner->child = 0;
+    }
+    while (spawner->inspection >= 0) {
+        const enum err err = wire_receive(spawner->inspection, packet, &message, NULL);
+        if (err == ERR_INCOMPLETE) {
+            return false;
+        }
+        if (err != ERR_OK) {
+            wire_close_fd(&spawner->inspection);
+        } else if (message.kind == WIRE_INSPECT && message.inspection.outcome < WATCHDOG_OUTCOMES) {
+            (void)snprintf(part, sizeof(part), "%.*s", BYTES_PRINT(message.inspection.part));
+            watchdog_report(part, (enum watchdog_outcome)message.inspection.outcome);
+        }
+    }
+    return true;
 }
 
 void spawner_adopt(struct spawner *spawner, int fd)
@@ -164,11 +218,15 @@ void spawner_handle_exit(struct spawner *spawner)
 void spawner_done(struct spawner *spawner)
 {
     wire_close_fd(&spawner->fd);
+    wire_close_fd(&spawner->inspection);
     spawner->child = 0;
 }
 
 bool spawner_can_mount(const struct spawner *spawner)
 {
+    if (spawner->has_isolated && spawner_has_lost_isolation(spawner)) {
+        return true;
+    }
     return spawner_has_root(spawner) && (spawner->isolation == WIRE_ISOLATION_WORKS ||
                                          spawner->isolation == WIRE_ISOLATION_NO_IDS);
 }
@@ -208,17 +266,14 @@ enum place_container_support spawner_container_support(const struct spawner *spa
                                       : PLACE_CONTAINERS_READY;
 }
 
-#define UNTIL_RESTART                                                                              \
-    ": new instances run only as the server's own user and without cgroups until the server is "   \
-    "restarted"
-
 const char *spawner_lost_root_warning(const struct spawner *spawner)
 {
     if (spawner_has_root(spawner)) {
         return "";
     }
-    return spawner->was_killed    ? "the spawner was killed" UNTIL_RESTART
-           : spawner->was_missing ? "the server before this upgrade had no spawner" UNTIL_RESTART
+    return spawner->was_killed ? "the spawner was killed: restart the server"
+           : spawner->was_missing
+               ? "the server before this upgrade had no spawner: restart the server"
            : spawner->users[0] != '\0' ? "--run-as requires starting the server as root"
                                        : "";
 }

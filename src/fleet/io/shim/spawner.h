@@ -1,4 +1,4 @@
-/* The spawner is the process that forks shims, and the only process that stays root.
+/* The spawner is the process that forks shims, and stays root for that.
  *
  * It is the Flotilla binary running under another name. A server that will drop root starts the
  * spawner before doing so, and `flotilla upgrade` starts the spawner of its successor (ADR 0169).
@@ -17,7 +17,11 @@
 #include <sys/types.h>
 
 /* The spawner's argv[0]. */
-#define SPAWNER_NAME "flotilla-spawner"
+#define SPAWNER_NAME       "flotilla-spawner"
+#define SPAWNER_SPARE_NAME "flotilla-spare"
+#define SPAWNER_SHIM_TITLE "flotilla-shim " /* followed by the name of the shim */
+/* The name under which the spawner finds the process of flotilla-wireguard.service. */
+#define SPAWNER_WIREGUARD "wireguard-go"
 
 /* The server's handle to the spawner process. Only one thread may use it at a time. */
 struct spawner {
@@ -26,8 +30,10 @@ struct spawner {
     /* name or absolute path of the container runtime; may be replaced right after spawner_init */
     const char *runtime;
     const char *users; /* see spawner_init; "" for none */
+    bool has_isolated; /* set by the caller if this node has ever given services their own users */
     /* The remaining fields are private to this module. */
-    pid_t child; /* the spawner's PID; 0 if it is not a child of this process */
+    int inspection; /* the socket of an unfinished inspection, or -1 */
+    pid_t child;    /* the spawner's PID; 0 if it is not a child of this process */
     /* enum wire_dedicated_user_support, as reported by a spawner that runs as root */
     uint32_t isolation;
     bool was_missing; /* true if the previous server had no root spawner to pass on at an upgrade */
@@ -44,7 +50,8 @@ void spawner_init(struct spawner *spawner, const char *users);
  * Errors: ERR_FULL, ERR_IO. */
 ERR_CHECKED enum err spawner_keep_root(struct spawner *spawner, const char *dir,
                                        struct err_note *note);
-/* Starts the spawner if it is not running. Errors: ERR_FULL, ERR_IO. */
+/* Starts the spawner if it is not running. Errors: ERR_FULL, ERR_IO, also if the spawner would lack
+ * the root privileges that the node needs. */
 ERR_CHECKED enum err spawner_ensure_running(struct spawner *spawner, struct err_note *note);
 /* Takes ownership of `fd`, the socket of a root spawner that runs the same binary as this process.
  * Closes any other socket. */
@@ -60,11 +67,21 @@ const char *spawner_explain_no_isolation(const struct spawner *spawner);
 
 /* Returns whether the spawner can run containers, provided that their programs are installed. */
 enum place_container_support spawner_container_support(const struct spawner *spawner);
-/* True if the spawner runs as root, and can give instances their own mounts. */
+/* True if the spawner runs as root, and can give instances their own mounts. Also true after the
+ * loss of such a spawner, because running instances keep their mounts. */
 bool spawner_can_mount(const struct spawner *spawner);
 bool spawner_has_root(const struct spawner *spawner);
 /* True if the server was started as root, but its spawner with root privileges is gone. */
 bool spawner_has_lost_root(const struct spawner *spawner);
+/* True if the node needs a working root spawner, and only a restart can provide it. */
+bool spawner_needs_restart(const struct spawner *spawner);
+/* True if the server was started as root, but can no longer isolate services as it did before. */
+bool spawner_has_lost_isolation(const struct spawner *spawner);
+/* Kills the spawner. Returns false if this process is not allowed to. */
+bool spawner_kill(const struct spawner *spawner);
+/* Passes the results of shims_start_inspection to watchdog_report. Returns false while more results
+ * may follow. */
+bool spawner_finish_inspection(struct spawner *spawner);
 
 /* Runs the spawner and never returns if this process was started as a spawner; otherwise returns at
  * once. Call it first in main. */

@@ -13,7 +13,6 @@
 #include "shim/runner_priv.h"
 #include "text/text.h"
 
-#include <poll.h>
 #include <signal.h>
 #include <stdio.h>
 #include <sys/prctl.h>
@@ -52,6 +51,7 @@ static _Noreturn void serve_request_in_child(const struct wire_message *message,
     struct stat spool;
     (void)close(SPAWNER_FD);
     (void)close(spawning.signals);
+    spawner_watch_close();
     if (message->kind == WIRE_ROUTER) {
         set_process_title(ROUTER_NAME, BYTES_LITERAL(""));
         router_main(fds->fds[0], fds->fds[1], spawning.rights.owner, spawning.rights.group);
@@ -111,6 +111,9 @@ static bool receive_request(void)
     if (message.kind == WIRE_ISOLATION && fds.count > 0) {
         send_isolation_support(fds.fds[0]);
     }
+    if (message.kind == WIRE_INSPECT && fds.count == 2) {
+        spawner_watch_inspect(spawning.rights.owner, &message.inspection, fds.fds[0], fds.fds[1]);
+    }
     bool is_whole = (message.kind == WIRE_START && fds.count >= WIRE_FD_SOCKETS) ||
                     (message.kind == WIRE_CLEANUP && fds.count > WIRE_FD_SPOOL);
     if (((message.kind == WIRE_ROUTER && fds.count == 2) || message.kind == WIRE_VOLUME ||
@@ -141,7 +144,7 @@ static size_t find_child_offset(pid_t child)
 
 static bool is_own_child(pid_t child)
 {
-    return find_child_offset(child) < spawning.children.len;
+    return find_child_offset(child) < spawning.children.len || spawner_watch_is_spare(child);
 }
 
 static void reap_children(void)
@@ -163,6 +166,18 @@ static void reap_children(void)
     if (may_have_orphans) {
         launch_kill_children(is_own_child);
     }
+}
+
+static void become_spawner(void)
+{
+    set_process_title(SPAWNER_NAME, bytes_of_str(spawning.rights.users));
+    (void)prctl(PR_SET_CHILD_SUBREAPER, 1);
+}
+
+static void become_spare(void)
+{
+    set_process_title(SPAWNER_SPARE_NAME, BYTES_LITERAL(""));
+    buf_clear(&spawning.children);
 }
 
 void spawner_main(int argc, char **argv)
@@ -187,14 +202,16 @@ void spawner_main(int argc, char **argv)
     spawning.title_size = (size_t)(argv[4] - argv[0]) + strlen(argv[4]);
     spawning.signals = signalfd(-1, &signals, SFD_NONBLOCK | SFD_CLOEXEC);
     buf_init(&spawning.children, CHILDREN_MAX * sizeof(pid_t));
-    set_process_title(SPAWNER_NAME, bytes_of_str(spawning.rights.users));
-    (void)prctl(PR_SET_CHILD_SUBREAPER, 1);
+    become_spawner();
     (void)umask(022);
     process_lift_files();
-    struct pollfd polls[] = {{SPAWNER_FD, POLLIN, 0}, {spawning.signals, POLLIN, 0}};
     do {
-        (void)poll(polls, 2, -1);
+        while (geteuid() != spawning.rights.owner && spawner_watch_keep_spare(become_spare)) {
+            become_spawner();
+        }
+        spawner_watch_wait(spawning.signals);
         reap_children();
     } while (receive_request());
+    spawner_watch_end_spare();
     _exit(0);
 }

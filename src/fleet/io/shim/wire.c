@@ -33,6 +33,8 @@ static const struct wire_message_field FIELDS[] = {
     MESSAGE_NUMBER(WIRE_ISOLATION, isolation), MESSAGE_NUMBER(WIRE_ISOLATION, spec_version),
     MESSAGE_NUMBER(WIRE_VOLUME, volume.action), MESSAGE_NUMBER(WIRE_VOLUME, volume.in_data),
     MESSAGE_TEXT(WIRE_VOLUME, volume.directory),
+    MESSAGE_NUMBER(WIRE_INSPECT, inspection.is_supervised), MESSAGE_NUMBER(WIRE_INSPECT, inspection.outcome),
+    MESSAGE_TEXT(WIRE_INSPECT, inspection.part),
 
     MESSAGE_NUMBER(WIRE_CONTROL, control.stop), MESSAGE_NUMBER(WIRE_CONTROL, control.fail), MESSAGE_NUMBER(WIRE_CONTROL, control.cause),
     MESSAGE_NUMBER(WIRE_CONTROL, control.lease_from), MESSAGE_NUMBER(WIRE_CONTROL, control.measure),
@@ -327,7 +329,7 @@ static struct wire_message decode_message(struct bytes packet)
     memset(&message, 0, sizeof(message));
     bool is_known = read_u8(&r) <= WIRE_VERSION;
     uint8_t kind = read_u8(&r);
-    if (is_known && kind <= WIRE_ROUTER && kind != WIRE_SPEC) {
+    if (is_known && kind <= WIRE_INSPECT && kind != WIRE_SPEC) {
         read_message_integer_fields(&r, (enum wire_message_kind)kind, &message);
         read_message_string_fields(&r, (enum wire_message_kind)kind, &message);
         message.kind = reader_ok(&r) ? (enum wire_message_kind)kind : WIRE_UNKNOWN;

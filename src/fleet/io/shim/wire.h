@@ -13,6 +13,8 @@
  *   server -> spawner   VOLUME, with descriptors (volumes.c)
  *   server -> spawner   LAYER, with descriptors (layers_request.h)
  *   server -> spawner   ROUTER, with a listening socket and the shims' directory
+ *   server -> spawner   INSPECT, with a socket and the data directory
+ *   spawner -> server   INSPECT for each incident, over that socket
  *   server -> shim      CONTROL, PROBE; EXEC, with a socket (exec.h)
  *   shim -> server      STATUS, PROBED
  *
@@ -62,7 +64,8 @@ enum wire_message_kind {
     WIRE_VOLUME,
     WIRE_LAYER,
     WIRE_EXEC,
-    WIRE_ROUTER
+    WIRE_ROUTER,
+    WIRE_INSPECT
 };
 
 /* Indexes of the descriptors that accompany a START request. A CLEANUP request (cleanup after a
@@ -134,6 +137,12 @@ struct wire_status_message {
     uint32_t missing_features;
 };
 
+struct wire_inspection {
+    struct bytes part;  /* the helper to kill, or the helper of the incident */
+    bool is_supervised; /* in the request; see process/watchdog.h */
+    uint32_t outcome;   /* in a response: enum watchdog_outcome */
+};
+
 /* A protocol message. After decoding, its text fields point into the received packet. */
 struct wire_message {
     enum wire_message_kind kind;
@@ -150,6 +159,7 @@ struct wire_message {
         };
 
         struct shim_volume_job volume;
+        struct wire_inspection inspection;
     };
 };
 

@@ -334,6 +334,7 @@ void router_main(int listener, int home, uid_t owner, gid_t group)
         _exit(1);
     }
     router_firewall_init(router);
+    const bool has_filter = router->filter.watch.fd >= 0;
     for (clk_ns tick_at = loop_clock() + CLK_MS(TICK_MS);;) {
         const bool had_server = router->server.fd >= 0;
         handle_next_event(router);
@@ -342,6 +343,10 @@ void router_main(int listener, int home, uid_t owner, gid_t group)
         }
         if (!is_router_needed(router)) {
             break;
+        }
+        /* Only a new router has the privileges to start the filter process again. */
+        if (has_filter && router->filter.watch.fd < 0 && router->server.fd >= 0) {
+            _exit(1);
         }
         router_relay_tick(router);
         router_calls_report_activity(router);

@@ -6,6 +6,7 @@
 
 #include "clk/clk_now.h"
 #include "loop/loop_priv.h"
+#include "loop/loop_progress.h"
 #include "mem/mem.h"
 
 #include <errno.h>
@@ -323,9 +324,13 @@ void loop_turn(struct loop *loop, clk_ns max_wait)
 
 void loop_run(struct loop *loop)
 {
+    struct loop_progress progress;
+    loop_progress_add(&progress, loop);
     while (!atomic_load_explicit(&loop->stop, memory_order_acquire)) {
         loop_turn(loop, CLK_NEVER);
+        atomic_store_explicit(&progress.has_turned, true, memory_order_relaxed);
     }
+    loop_progress_remove(&progress);
     atomic_store(&loop->stop, false);
 }
 

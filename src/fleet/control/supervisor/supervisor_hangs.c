@@ -1,0 +1,182 @@
+/* Checks that the node's helper processes make progress, and lists the hangs as problems (ADR
+ * 0191). A helper of any version shows progress by reading from its socket. The spawner resumes or
+ * kills a helper, and the code that handles the helper's exit then replaces it. */
+#include "network/router.h"
+#include "process/watchdog.h"
+#include "shim/spawner.h"
+#include "supervisor/monitor.h"
+#include "supervisor/supervisor_network.h"
+
+#include <errno.h>
+#include <stdio.h>
+#include <sys/socket.h>
+#include <sys/un.h>
+#include <unistd.h>
+
+#define CHECK_EVERY CLK_S(2)
+
+/* Numbers of checks. The router may wait for wireguard-go, and the monitor for a silent peer. */
+enum {
+    INSPECT_EVERY = 3,
+    WIREGUARD_LIMIT = 6,
+    SHIM_LIMIT = 10,
+    ROUTER_LIMIT = 10,
+    MONITOR_LIMIT = 12,
+    SPAWNER_LIMIT = 11,
+    LOST_ROOT_LIMIT = 2
+};
+
+struct hang_check {
+    bool is_overloaded;
+    bool has_stall;
+    char hung[WATCHDOG_PART_BYTES]; /* a helper to kill, or "" */
+};
+
+static bool is_hung(struct hang_check *check, struct stall_counter *counter, bool has_progress,
+                    uint32_t limit)
+{
+    check->has_stall = check->has_stall || !has_progress;
+    return (has_progress || !check->is_overloaded) && stall_count(counter, has_progress, limit);
+}
+
+static void kill_helper(struct hang_check *check, const char *part)
+{
+    (void)snprintf(check->hung, sizeof(check->hung), "%s", part);
+}
+
+/* An instance ends with its shim, so a hung shim stays until the instance has to end anyway. A shim
+ * in any other state than SHIM_RUNNING may be busy with the instance's files for minutes. */
+static void check_shim(struct hang_check *check, struct shim *shim)
+{
+    char part[WATCHDOG_PART_BYTES];
+    struct stall_counter *counter = shim_stall_counter(shim);
+    const bool has_read = shim_ping(shim);
+    if (is_hung(check, counter, has_read || shim_status(shim)->state != SHIM_RUNNING, SHIM_LIMIT)) {
+        (void)snprintf(part, sizeof(part), "%s%.*s", SPAWNER_SHIM_TITLE,
+                       BYTES_PRINT(shim_name(shim)));
+        watchdog_report(part, WATCHDOG_HANGS);
+        if (shim_is_run_to_end(shim)) {
+            kill_helper(check, part);
+        }
+    }
+}
+
+/* A router that reads but never completes a plan waits for a child that hangs. */
+static bool has_router_progress(struct supervisor *s)
+{
+    const struct supervisor_network *network = s->network;
+    const bool is_plan_late = network->router >= 0 && network->is_sending &&
+                              loop_now(s->controller.loop) > network->sent_at + CHECK_EVERY;
+    return stall_ping(&s->hangs.router, network->router) && !is_plan_late;
+}
+
+static void close_wireguard_query(struct supervisor_hang_watch *hangs)
+{
+    if (hangs->wireguard_socket >= 0) {
+        (void)close(hangs->wireguard_socket);
+        hangs->wireguard_socket = -1;
+    }
+}
+
+/* Queries the configuration socket of wireguard-go, which does not exist if the kernel provides the
+ * link. Returns false while the previous query has no response. */
+static bool has_wireguard_progress(struct supervisor *s)
+{
+    static const struct sockaddr_un ADDRESS = {AF_UNIX,
+                                               "/run/wireguard/" NETPLAN_TUNNEL_LINK_NAME ".sock"};
+    static const char QUERY[] = "get=1\n\n";
+    int *fd = &s->hangs.wireguard_socket;
+    if (*fd >= 0 && recv(*fd, &(char){0}, 1, 0) < 0 && errno == EAGAIN) {
+        return false;
+    }
+    close_wireguard_query(&s->hangs);
+    if (netplan_has_kind(buf_bytes(&s->network->plan), NETPLAN_TUNNEL)) {
+        *fd = socket(AF_UNIX, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
+    }
+    if (*fd >= 0 && (connect(*fd, (const struct sockaddr *)&ADDRESS, sizeof(ADDRESS)) != 0 ||
+                     send(*fd, QUERY, strlen(QUERY), MSG_NOSIGNAL) < 0)) {
+        close_wireguard_query(&s->hangs);
+    }
+    return true;
+}
+
+/* If a root spawner's spare has failed too, only a restart of the server brings root back. */
+static void check_spawner(struct supervisor *s, struct hang_check *check)
+{
+    struct supervisor_hang_watch *hangs = &s->hangs;
+    struct spawner *spawner = s->deps.spawner;
+    if (is_hung(check, &hangs->spawner, stall_ping(&hangs->spawner, spawner->fd), SPAWNER_LIMIT)) {
+        if (spawner_kill(spawner)) {
+            watchdog_report(SPAWNER_NAME, WATCHDOG_REPLACED);
+        } else {
+            watchdog_report(SPAWNER_NAME, WATCHDOG_HANGS);
+            watchdog_restart_if_due(SPAWNER_NAME, hangs->spawner.failed * CHECK_EVERY,
+                                    SPAWNER_LIMIT * CHECK_EVERY);
+        }
+    }
+    if (spawner_needs_restart(spawner)) {
+        hangs->without_root += CHECK_EVERY;
+        watchdog_restart_if_due(SPAWNER_NAME, hangs->without_root, LOST_ROOT_LIMIT * CHECK_EVERY);
+    }
+}
+
+static void check_helpers(struct loop_timer *timer)
+{
+    struct supervisor *s = CONTAINER_OF(timer, struct supervisor, hangs.timer);
+    struct supervisor_hang_watch *hangs = &s->hangs;
+    struct spawner *spawner = s->deps.spawner;
+    struct loop *loop = s->controller.loop;
+    struct hang_check check = {.is_overloaded = suspicion_self_is_overloaded(
+                                   loop_local_stall_clock(loop), loop_now(loop))};
+    const int monitor = s->removal.monitor != 0 ? s->removal.socket : -1;
+    watchdog_report_record();
+    for (struct shim *shim = NULL;
+         s->shims != NULL && (shim = shims_next(s->shims, shim)) != NULL;) {
+        check_shim(&check, shim);
+    }
+    if (is_hung(&check, &hangs->monitor, stall_ping(&hangs->monitor, monitor), MONITOR_LIMIT)) {
+        kill_helper(&check, MONITOR_NAME);
+    }
+    if (is_hung(&check, &hangs->router, has_router_progress(s), ROUTER_LIMIT)) {
+        kill_helper(&check, ROUTER_NAME);
+    }
+    if (is_hung(&check, &hangs->wireguard, has_wireguard_progress(s), WIREGUARD_LIMIT)) {
+        kill_helper(&check, SPAWNER_WIREGUARD);
+    }
+    check_spawner(s, &check);
+    const bool is_due =
+        hangs->checks++ % INSPECT_EVERY == 0 && (spawner->fd >= 0 || s->instances.count > 0);
+    if (spawner_finish_inspection(spawner) && (is_due || check.has_stall) && s->shims != NULL) {
+        shims_start_inspection(s->shims, node_config(s->controller.node)->data_dir, check.hung);
+    }
+    loop_timer_round(loop, timer, CHECK_EVERY, check_helpers);
+}
+
+static enum err list_hangs(struct problem_source *source, struct problem_list *found)
+{
+    struct watchdog_incident incidents[WATCHDOG_INCIDENTS];
+    const size_t count = watchdog_list_incidents(incidents);
+    (void)source;
+    for (size_t i = 0; i < count; i++) {
+        problem_add(found,
+                    &(struct problem){.code = PROBLEM_PROCESS_UNRESPONSIVE,
+                                      .part = bytes_of_str(incidents[i].part),
+                                      .params = {PROBLEM_STRING("detail", incidents[i].detail)}});
+    }
+    return ERR_OK;
+}
+
+void supervisor_hangs_open(struct supervisor *s)
+{
+    s->hangs.wireguard_socket = -1;
+    s->hangs.problem_source = (struct problem_source){.name = "hangs", .collect = list_hangs};
+    problem_source_register(s->controller.node, &s->hangs.problem_source);
+    loop_timer_after(s->controller.loop, &s->hangs.timer, 0, check_helpers);
+}
+
+void supervisor_hangs_close(struct supervisor *s)
+{
+    problem_source_remove(s->controller.node, &s->hangs.problem_source);
+    loop_timer_cancel(s->controller.loop, &s->hangs.timer);
+    close_wireguard_query(&s->hangs);
+}
