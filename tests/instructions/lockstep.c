@@ -4,6 +4,7 @@
  * Each wait of an event loop sends a `struct pause` over the thread's own connection to the socket
  * LOCKSTEP_SOCKET, and blocks until a `struct grant` arrives. Clocks follow the grants, and
  * getrandom(2) returns a sequence that depends only on LOCKSTEP_SEED. */
+#include <semaphore.h>
 #include <stdatomic.h>
 #include <stdint.h>
 #include <stdio.h>
@@ -131,6 +132,14 @@ int clock_gettime(clockid_t clock_id, struct timespec *tp)
     tp->tv_sec = now / SECOND_NS + (is_date ? BOOT_DATE_S : 0);
     tp->tv_nsec = now % SECOND_NS;
     return 0;
+}
+
+/* Keeps the watchdog thread asleep. The kernel would compare its deadline with the real clock. */
+int sem_clockwait(sem_t *sem, clockid_t clock, const struct timespec *abstime)
+{
+    (void)clock;
+    (void)abstime;
+    return sem_wait(sem);
 }
 
 /* Each byte comes from one step of SplitMix64. */

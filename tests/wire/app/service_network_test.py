@@ -152,6 +152,16 @@ def no_call_fails() -> Iterator[None]:
         equal(load.communicate(timeout=60)[0], "True\n")
 
 
+@contextlib.contextmanager
+def server_stays_dead(machine: Machine) -> Iterator[None]:
+    machine.write("/run/systemd/system/flotilla.service.d/stay-down.conf", "[Service]\nRestart=no\n")
+    machine.sh("systemctl daemon-reload; kill -KILL $(cat /var/lib/flotilla/flotilla.pid)")
+    try:
+        yield
+    finally:
+        machine.sh("rm /run/systemd/system/flotilla.service.d/stay-down.conf; systemctl daemon-reload; systemctl start flotilla")
+
+
 def problems() -> set[str]:
     return {problem["code"] for problem in site.machines[0].api("/v1/flotilla/problems")["problems"]}
 
@@ -252,10 +262,8 @@ def a_reload_loses_no_request_and_a_crash_leaves_tcp() -> None:
     check(all(old <= new for old, new in zip(before, after, strict=True)), f"a node has removed a peer from its tunnel: {before}, {after}")
     first = site.machines[0]
     with python_in_web('import sys, urllib.request; sys.stdin.read(); print(urllib.request.urlopen("http://api/who", timeout=30).read())') as client:
-        first.write("/run/systemd/system/flotilla.service.d/stay-down.conf", "[Service]\nRestart=no\n")
-        first.sh("systemctl daemon-reload; kill -KILL $(cat /var/lib/flotilla/flotilla.pid)")
-        has(client.communicate(timeout=60)[0], "api-")
-    first.sh("rm /run/systemd/system/flotilla.service.d/stay-down.conf; systemctl daemon-reload; systemctl start flotilla")
+        with server_stays_dead(first):
+            has(client.communicate(timeout=60)[0], "api-")
     site.wait_healthy()
     wait_until("the proxy is back", lambda: one_connection_reaches_every_instance("http://api", None), 60, 0.2)
 
@@ -342,15 +350,12 @@ def private_ports_stay_closed_while_the_firewall_is_flushed_and_nothing_can_rest
     first = site.machines[0]
     ports = int(instances("web")[0]["address"].split(":")[1]), 9099
     container = first.run("pidof", "-s", "redis-server").strip()
-    server = first.run("cat", "/var/lib/flotilla/flotilla.pid").strip()
     with nothing_leaves_in_clear_text():
-        first.sh(f"kill -STOP {server}; kill -KILL $(cut -d ' ' -f 1 $(find /var/lib/flotilla -name router.lock) | head -n 1); nft flush ruleset")
-        try:
+        with server_stays_dead(first):
+            first.sh("kill -KILL $(cut -d ' ' -f 1 $(find /var/lib/flotilla -name router.lock) | head -n 1); nft flush ruleset")
             equal([port for port in ports if visitor_connects(first, port)], [])
             socket.create_connection((first.public, 22), 30).close()
             first.run("nsenter", "--net", "--target", container, "bash", "-c", "echo private >/dev/udp/248.99.0.1/7")
-        finally:
-            first.run("kill", "-CONT", server)
         site.wait_healthy()
         wait_until("calls work again", lambda: one_connection_reaches_every_instance("http://api", None), 60, 0.2)
 
