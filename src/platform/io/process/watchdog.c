@@ -18,7 +18,6 @@
 #include <sys/un.h>
 #include <unistd.h>
 
-#define CHECK_EVERY  CLK_S(1)
 #define THREAD_LIMIT CLK_S(20)
 /* The server must be back before the leader reschedules its instances, which it does after 15 s. */
 #define URGENT_LIMIT CLK_S(7)
@@ -27,6 +26,7 @@
 #define DROP_IN      "/lib/systemd/system/flotilla.service.d/watchdog.conf"
 
 enum {
+    CHECK_EVERY_S = 1,
     SUCCESSOR_CHECKS = 3,
     DOUBLINGS_MAX = 10,
     CHECKS_TO_FORGET = 3600
@@ -248,7 +248,7 @@ static void check_loop(struct loop_progress *progress)
         progress->is_woken = true;
         loop_wake(progress->loop);
     } else if (stall_read_task(progress->thread).state != 'S' || !has_slow_thread()) {
-        progress->stalled += stall_measure(progress->thread, CHECK_EVERY, &progress->cpu);
+        progress->stalled += stall_measure(progress->thread, CLK_S(CHECK_EVERY_S), &progress->cpu);
     }
     if (progress->stalled >= limit) {
         watchdog_report(progress->name, WATCHDOG_HANGS);
@@ -280,7 +280,7 @@ static void *run_watchdog(void *unused)
             watchdog.doublings = 0;
         }
         (void)clock_gettime(CLOCK_MONOTONIC, &until);
-        until.tv_sec += (time_t)(CHECK_EVERY / CLK_S(1));
+        until.tv_sec += CHECK_EVERY_S;
     } while (sem_clockwait(&watchdog.stop, CLOCK_MONOTONIC, &until) != 0);
     return unused;
 }
