@@ -90,11 +90,15 @@ static bool runs_engine(const struct manifest *m, const struct database_engine *
     bool is_program = true;
     for (size_t i = 0; i < count_command_parts(m); i++) {
         for (struct bytes rest = command_part(m, i); rest.len > 0;) {
-            const struct bytes word = take_field(&rest, " \t\n");
+            const struct bytes word = take_field(&rest, " \t\n;");
             if (is_program && is_listed(engine->programs, base_name(word))) {
                 return true;
             }
-            is_program = is_listed("exec && -c docker-entrypoint.sh", base_name(word));
+            const bool ends_command = rest.len > 0 && strchr("\n;", word.data[word.len]) != NULL;
+            if (!bytes_eq_str(word, "\\")) {
+                is_program = ends_command || (is_program && word.len == 0) ||
+                             is_listed("exec && -c -ec docker-entrypoint.sh", base_name(word));
+            }
         }
     }
     return false;
@@ -118,6 +122,16 @@ static bool is_same_program(const struct manifest *a, const struct manifest *b)
                    count_command_parts(a) == count_command_parts(b);
     for (size_t i = 0; is_same && i < count_command_parts(a); i++) {
         is_same = bytes_eq(command_part(a, i), command_part(b, i));
+    }
+    return is_same;
+}
+
+static bool has_same_variables(const struct manifest *a, const struct manifest *b)
+{
+    bool is_same = a->env.count == b->env.count;
+    for (uint32_t i = 0; is_same && i < a->env.count; i++) {
+        is_same = bytes_eq(a->env.at[i].name, b->env.at[i].name) &&
+                  bytes_eq(a->env.at[i].text, b->env.at[i].text);
     }
     return is_same;
 }
@@ -156,13 +170,21 @@ static bool open_same_database(const struct manifest *a, uint32_t i, const struc
     }
     const bool is_same = is_same_program(a, b);
     const bool is_shared_in_file = a->volume_group.given || b->volume_group.given;
-    bool found = dumps_server(a, i) && dumps_server(b, k) && (is_same || !is_shared_in_file);
+    bool found =
+        dumps_server(a, i) && dumps_server(b, k) &&
+        (!is_shared_in_file || (is_same && bytes_eq(x.path, y.path) && has_same_variables(a, b)));
     for (const struct database_engine *e = ENGINES; e < ENGINES + COUNT_OF(ENGINES); e++) {
-        /* Servers with data volumes of their own may share another one, as for dumps. */
+        /* Servers may share a volume for other files, such as dumps or sockets. */
         const bool is_data_path = is_listed(e->paths, x.path) && is_listed(e->paths, y.path);
-        const bool has_data = is_data_path || (x_data.len > 0 && y_data.len > 0) ||
-                              (a->volumes.count == 1 && b->volumes.count == 1) ||
-                              (bytes_eq_str(x.path, "/data") && bytes_eq(x.path, y.path));
+        const bool is_only_volume =
+            a->volumes.count == 1 && b->volumes.count == 1 &&
+            (!is_shared_in_file || x.path.len + y.path.len == 0 || chooses_files(a));
+        /* Redis has one file there, whose name its configuration may change. */
+        const bool is_redis_path = is_listed(e->images, BYTES_LITERAL("redis")) &&
+                                   bytes_eq_str(x.path, "/data") && bytes_eq(x.path, y.path) &&
+                                   (is_same || !is_shared_in_file);
+        const bool has_data =
+            is_data_path || is_only_volume || is_redis_path || (x_data.len > 0 && y_data.len > 0);
         found = found || (is_same && is_data_path) ||
                 (has_data && runs_engine(a, e) && runs_engine(b, e) &&
                  (is_same || !(chooses_files(a) || chooses_files(b))));

@@ -5,6 +5,7 @@
 #define POSTGRES "image=postgres:16;volumes=v:/var/lib/postgresql/data;"
 #define REDIS    "image=redis;volumes=v:/data;"
 #define DUMPS    "volumes=v;backup.dump=dump;backup.restore=load;"
+#define ONE_FILE "volume_group.volumes=v;"
 #define DATABASE "run=exec postgres;volumes=v;rollout.watch=0;"
 
 static struct manifest load(const char *name, const char *fields)
@@ -37,6 +38,14 @@ static void only_servers_of_the_same_files_are_rivals(void **state)
         {true, REDIS, REDIS "run=exec docker-entrypoint.sh redis-server -"},
         {true, DUMPS "run=a", DUMPS "run=b"},
         {true, DATABASE, DATABASE},
+        {true, DATABASE, DATABASE "run=set -e\n  postgres"},
+        {true, POSTGRES ONE_FILE, POSTGRES ONE_FILE "container.args=-N,200"},
+        {true, REDIS ONE_FILE, REDIS ONE_FILE},
+        {false, DATABASE, DATABASE "run=pg_dump \\\n  postgres"},
+        {false, REDIS ONE_FILE "volumes=v:/sockets", REDIS ONE_FILE "volumes=v:/sockets"},
+        {false, REDIS ONE_FILE, REDIS ONE_FILE "container.args=redis-server,/etc/replica.conf"},
+        {false, POSTGRES "volumes=a:/var/lib/postgresql,v:/data",
+         POSTGRES "volumes=b:/var/lib/postgresql,v:/data"},
         {false, POSTGRES, POSTGRES "container.args=pg_dump,-U,postgres"},
         {false, POSTGRES, POSTGRES "image=postgres-backup-local"},
         {false, POSTGRES, POSTGRES "volumes=v:/var/lib/postgresql/data:ro"},
@@ -78,6 +87,17 @@ static void servers_with_different_data_directories_share_a_volume(void **state)
     assert_int_equal(manifest_find_contested_volume(&a, &b).len, 0);
 }
 
+static void a_variable_may_choose_the_role_of_one_program(void **state)
+{
+    struct shape_item role = {.name = BYTES_LITERAL("ROLE"), .text = BYTES_LITERAL("worker")};
+    const struct manifest a = load("a", DUMPS ONE_FILE "run=app");
+    struct manifest b = load("b", DUMPS ONE_FILE "run=app");
+    (void)state;
+    assert_int_equal(manifest_find_contested_volume(&a, &b).len, 1);
+    b.env = (struct shape_list){.at = &role, .count = 1};
+    assert_int_equal(manifest_find_contested_volume(&a, &b).len, 0);
+}
+
 static void a_server_waits_for_a_rival_of_the_same_plan_until_that_has_exited(void **state)
 {
     (void)state;
@@ -100,6 +120,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         STORY(only_servers_of_the_same_files_are_rivals),
         STORY(servers_with_different_data_directories_share_a_volume),
+        STORY(a_variable_may_choose_the_role_of_one_program),
         STORY(a_server_waits_for_a_rival_of_the_same_plan_until_that_has_exited),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
