@@ -31,8 +31,12 @@ def copies_stay_until_their_retention_ends_and_an_off_site_backup_passes() -> No
     key = json.loads(site.create_repository())
     site.take_scheduled_backup()
     check(first in listed(), "a restore point was deleted")
+    repository = site.home.parent / "vault/files/repository"
+    away = repository.rename(repository.with_name("away"))
+    expect(site.flotilla("backups get notes a 2>&1 || true"), f"use older data with --backup {first}")
+    away.rename(repository)
     site.flotilla(f"backups verify --backup {first}")
-    site.on("env", f"RESTIC_PASSWORD={key['password']}", "restic", "--no-cache", "-r", site.home.parent / "vault/files/repository", "backup",
+    site.on("env", f"RESTIC_PASSWORD={key['password']}", "restic", "--no-cache", "-r", repository, "backup",
             "--tag", "flotilla-verified,volume:notes,backup:0ther000", "/etc/passwd")  # as by another cluster
     site.take_scheduled_backup("--keep 1")
     expect(site.flotilla(f"backups get notes a --backup {first}"), "first")

@@ -188,8 +188,8 @@ static enum verification_result load_and_query(struct scratch_copy *s)
 {
     struct offsite_command_context *o = s->o;
     const json_t *backup = json_object_get(json_object_get(s->loader.release, "file"), "backup");
-    struct offsite_child_process_spec query =
-        offsite_service_command_spec(o, s->loader.name, client_text(backup, "verify"), true);
+    struct offsite_child_process_spec query = offsite_service_command_spec(
+        o, s->loader.name, client_text(backup, "verify"), OFFSITE_INNER_STAGES);
     const struct offsite_child_process_spec is_alive = command_in_copy(s, ":");
     const char *restore =
         client_text(cli_fleet_field_is_truthy(backup, "restore") ? backup : s->part, "restore");
@@ -202,7 +202,8 @@ static enum verification_result load_and_query(struct scratch_copy *s)
     /* The dump is streamed, because this node may have no space for it. */
     if (offsite_pipe_part_to_command(
             o, "the dump", s->part,
-            offsite_service_command_spec(o, s->loader.name, restore, true)) != CLIENT_OK) {
+            offsite_service_command_spec(o, s->loader.name, restore, OFFSITE_INNER_STAGES)) !=
+        CLIENT_OK) {
         failed = "backup.restore";
     } else if (cli_fleet_field_is_truthy(backup, "verify") &&
                offsite_run_child(o, &query) != CLIENT_OK) {

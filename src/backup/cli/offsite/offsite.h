@@ -322,12 +322,18 @@ int offsite_add_files_after_load(struct offsite_command_context *o, const char *
 
 /* ---- offsite_dump.c -------------------------------------------------------------------------- */
 
-/* Returns a child that runs a backup command in the service. With `checks_pipelines`, the command
- * also fails if a stage of a pipeline fails. */
+/* The stages of a pipeline whose failure fails a command, even if its script goes on. */
+enum offsite_checked_stages {
+    OFFSITE_NO_STAGES,
+    OFFSITE_INNER_STAGES, /* scripts ignore the status of tools such as pg_restore on purpose */
+    OFFSITE_ALL_STAGES
+};
+
+/* Returns a child that runs a backup command in the service. */
 struct offsite_child_process_spec offsite_service_command_spec(struct offsite_command_context *o,
                                                                const char *service,
                                                                const char *command,
-                                                               bool checks_pipelines);
+                                                               enum offsite_checked_stages stages);
 /* Like offsite_store_stream, but fails for no bytes, or for the result of compressing no bytes. */
 int offsite_store_dump(struct offsite_command_context *o, const char *label, int from,
                        json_t *part);

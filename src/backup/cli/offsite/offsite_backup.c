@@ -123,9 +123,9 @@ static int run_service_backup_prepare_hook(struct offsite_command_context *o, co
         return CLIENT_OK;
     }
     const char *label = offsite_sprintf(o, "backup.prepare of %s", service);
-    return run_and_store_or_print_output(o, label,
-                                         offsite_service_command_spec(o, service, prepare, false),
-                                         NULL) == CLIENT_OK
+    return run_and_store_or_print_output(
+               o, label, offsite_service_command_spec(o, service, prepare, OFFSITE_NO_STAGES),
+               NULL) == CLIENT_OK
                ? CLIENT_OK
                : client_fail(o->client, CLIENT_FAILED, "%s has failed", label);
 }
@@ -134,7 +134,9 @@ static int store_dump(struct offsite_command_context *o, const char *label, json
 {
     const char *service = client_text(part, "service");
     const int code = run_and_store_or_print_output(
-        o, label, offsite_service_command_spec(o, service, client_text(part, "dump"), true), part);
+        o, label,
+        offsite_service_command_spec(o, service, client_text(part, "dump"), OFFSITE_ALL_STAGES),
+        part);
     return code == CLIENT_OK
                ? CLIENT_OK
                : client_fail(o->client, CLIENT_FAILED,

@@ -159,7 +159,8 @@ struct backup_search {
     const char *const *volumes;
     size_t count;
     bool avoids_failed;
-    json_t *repository; /* of the best backup so far */
+    bool has_read_offsite; /* the current off-site repository has listed its backups */
+    json_t *repository;    /* of the best backup so far */
     const char *id;
     uint64_t time_ms;
 };
@@ -202,6 +203,7 @@ static int search_repository(struct offsite_command_context *o, void *context)
         return CLIENT_OK; /* it has nothing newer, and may no longer respond */
     }
     CLIENT_TRY(offsite_list_snapshots_by_tag(o, OFFSITE_TAG, &backups));
+    search->has_read_offsite |= replaced_ms == 0 && !offsite_is_cluster_location(o);
     JSON_IN_FOREACH (backup, backups) {
         /* An off-site repository may be shared with other clusters. */
         const bool is_own = offsite_is_cluster_location(o) || o->options->backup != NULL ||
@@ -214,6 +216,23 @@ static int search_repository(struct offsite_command_context *o, void *context)
         }
         if (time_ms > 0) {
             break;
+        }
+    }
+    return CLIENT_OK;
+}
+
+/* Former locations keep backups for weeks. An outage of the off-site repository must not make one
+ * of those pass for the newest. */
+static int reject_superseded_backup(struct offsite_command_context *o, const char *id)
+{
+    json_t *listing = NULL;
+    CLIENT_TRY(offsite_api_get_json(o, CLI_VOLUMES, &listing));
+    JSON_IN_FOREACH (volume, json_object_get(listing, "volumes")) {
+        if (cli_fleet_field_is(json_object_get(volume, "backup"), "where", offsite_where(o))) {
+            (void)client_fail(o->client, CLIENT_FAILED,
+                              "the newest backup is unavailable, because %s cannot be read",
+                              offsite_where(o));
+            return client_next(CLIENT_FAILED, "try again, or use older data with --backup %s", id);
         }
     }
     return CLIENT_OK;
@@ -245,6 +264,9 @@ int offsite_select_backup(struct offsite_command_context *o, const char *own_clu
                               ? offsite_sprintf(o, "a backup of volume %s", volumes[0])
                               : "one backup with all of these volumes: restore them one by one");
         return client_next(CLIENT_FAILED, "flotilla backups list shows the backups");
+    }
+    if (!offsite_is_cluster_location(o) && !search.has_read_offsite && o->options->backup == NULL) {
+        CLIENT_TRY(reject_superseded_backup(o, search.id));
     }
     o->repository = search.repository;
     *ret_id = search.id;

@@ -19,11 +19,11 @@ struct dump_head {
 };
 
 static const char *wrap_pipelines(struct offsite_command_context *o, const char *service,
-                                  const char *command)
+                                  const char *command, enum offsite_checked_stages stages)
 {
     bool is_complete = false;
     BUF_LOCAL(wrapped, SIZE_MAX);
-    CHECK_OK(backup_script_wrap(command, &wrapped, &is_complete));
+    CHECK_OK(backup_script_wrap(command, stages == OFFSITE_ALL_STAGES, &wrapped, &is_complete));
     if (!is_complete) {
         (void)client_fail(o->client, CLIENT_OK,
                           "warning: a backup command of %s has a pipeline whose stages cannot be "
@@ -36,12 +36,12 @@ static const char *wrap_pipelines(struct offsite_command_context *o, const char 
 struct offsite_child_process_spec offsite_service_command_spec(struct offsite_command_context *o,
                                                                const char *service,
                                                                const char *command,
-                                                               bool checks_pipelines)
+                                                               enum offsite_checked_stages stages)
 {
     /* Without the slash, the name is ambiguous if several projects have it. */
     const char *exact = offsite_sprintf(o, "/%s", service);
-    const char *checked = checks_pipelines && strchr(command, '|') != NULL
-                              ? wrap_pipelines(o, service, command)
+    const char *checked = stages != OFFSITE_NO_STAGES && strchr(command, '|') != NULL
+                              ? wrap_pipelines(o, service, command, stages)
                               : NULL;
     return offsite_flotilla_child_spec(
         o,

@@ -151,7 +151,7 @@ int offsite_load_dump(struct offsite_command_context *o, const struct offsite_lo
     const char *command =
         client_text(cli_fleet_field_is_truthy(backup, "restore") ? backup : part, "restore");
     const struct offsite_child_process_spec child = {
-        .argv = offsite_service_command_spec(o, loader->name, command, true).argv,
+        .argv = offsite_service_command_spec(o, loader->name, command, OFFSITE_INNER_STAGES).argv,
         .input = open(o->dir, O_TMPFILE | O_RDWR | O_CLOEXEC, 0600),
         .activity = offsite_sprintf(o, "loading the dump of %s", label)};
     if (child.input < 0) {

@@ -21,6 +21,7 @@ const char BACKUP_SCRIPT_RUNNER[] =
     "  set -- $? \"$@\"\n"
     "  case $1,$2,$3 in 0,* | 141,inner,* | 1,inner,grep | *,inner,unread) return 0 ;;\n"
     "    141,* | 1,last,grep) return $1; esac\n"
+    "  case $_stage_pipefail$(set +o) in 1*\"+o pipefail\"*) return $1; esac\n"
     "  (set -e; false; :)\n"
     "  case $?,$4,$2,$_stage_pipefail in *,optional,*) ;; 1,required,* | *,inner,)\n"
     "    echo \"A stage of a pipeline has exited with $1.\" >&2; kill -USR1 $_stage_runner; esac\n"
@@ -58,6 +59,7 @@ struct script_scanner {
     size_t end;
     unsigned depth;
     bool is_substitution;
+    bool is_in_double_quotes;
     bool is_invalid;
     bool has_hidden_pipe;
     size_t document_count;
@@ -150,12 +152,14 @@ static void scan_quoted_script(struct script_scanner *s, size_t start, uint16_t 
                                    .at = start + 1,
                                    .end = s->at - 1,
                                    .depth = s->depth,
-                                   .is_substitution = setup == 0};
+                                   .is_substitution = setup == 0,
+                                   .is_in_double_quotes = setup == MARK_ESCAPED_SETUP};
     if (bytes_find(body, '|') == body.len) {
         return;
     }
     /* The inner shell would see another text than the scanner does. */
-    if (bytes_find(body, (uint8_t)s->text[start]) != body.len - 1 ||
+    if ((s->is_in_double_quotes && setup != 0) ||
+        bytes_find(body, (uint8_t)s->text[start]) != body.len - 1 ||
         (setup != MARK_SETUP && bytes_find(body, '\\') < body.len)) {
         s->has_hidden_pipe = true;
         return;
@@ -249,7 +253,11 @@ static bool scan_compound(struct script_scanner *s)
 {
     if (accept_token(s, "(")) {
         scan_list(s, ")");
-    } else if (accept_keyword(s, "{ if for while until")) {
+    } else if (accept_keyword(s, "for")) {
+        skip_space(s, false);
+        (void)scan_word(s); /* "do" may follow the variable at once */
+        scan_list(s, "done");
+    } else if (accept_keyword(s, "{ if while until")) {
         scan_list(s, "} fi done");
     } else if (accept_keyword(s, "case")) {
         scan_case(s);
@@ -294,6 +302,13 @@ static void scan_argument(struct script_scanner *s, struct script_command *comma
 static struct script_command scan_command(struct script_scanner *s)
 {
     struct script_command command = {0};
+    if (accept_keyword(s, "function")) { /* the body follows as the next command */
+        skip_space(s, false);
+        (void)scan_word(s);
+        skip_space(s, false);
+        (void)accept_token(s, "()");
+        return (struct script_command){.end = s->at};
+    }
     const bool is_compound = scan_compound(s);
     for (;;) {
         command.end = s->at;
@@ -397,7 +412,8 @@ static void write_mark(struct writer *w, uint16_t mark)
     }
 }
 
-enum err backup_script_wrap(const char *script, struct buf *to, bool *ret_is_complete)
+enum err backup_script_wrap(const char *script, bool checks_last_stage, struct buf *to,
+                            bool *ret_is_complete)
 {
     const size_t len = strlen(script);
     struct script_scanner s = {
@@ -406,6 +422,9 @@ enum err backup_script_wrap(const char *script, struct buf *to, bool *ret_is_com
     scan_list(&s, "");
     write_mark(&w, MARK_SETUP);
     for (size_t i = 0; i <= len; i++) {
+        if (!checks_last_stage && (s.marks[i] & MARK_LAST)) {
+            s.marks[i] |= MARK_TESTED;
+        }
         write_mark(&w, s.is_invalid ? 0 : s.marks[i]);
         write_raw(&w, bytes_of(script + i, i < len));
     }

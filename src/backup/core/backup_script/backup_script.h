@@ -10,7 +10,9 @@
 extern const char BACKUP_SCRIPT_RUNNER[];
 
 /* Appends `script` with a check around each stage. `*ret_is_complete` is false if some pipeline
- * could not be wrapped. Errors: ERR_FULL. */
-ERR_CHECKED enum err backup_script_wrap(const char *script, struct buf *to, bool *ret_is_complete);
+ * could not be wrapped. Without `checks_last_stage`, the script may ignore the status of a last
+ * stage, like that of any other command. Errors: ERR_FULL. */
+ERR_CHECKED enum err backup_script_wrap(const char *script, bool checks_last_stage, struct buf *to,
+                                        bool *ret_is_complete);
 
 #endif

@@ -7,7 +7,8 @@
 
 #include <unistd.h>
 
-#define BAD "sh -c 'echo a; exit 3'"
+#define RESTORE "# the last stage is not checked\n"
+#define BAD     "sh -c 'echo a; exit 3'"
 
 /* Each script prints "a". */
 static const char *const FAILING[] = {
@@ -17,6 +18,8 @@ static const char *const FAILING[] = {
     BAD " | cat\ntrue",
     "false | cat; echo a",
     "true | " BAD "; true",
+    RESTORE "true | " BAD,
+    RESTORE BAD " | cat; true",
     "(echo a; false)|cat",
     "set -e; { echo a; false; echo b; } | cat",
     "for i in 1; do " BAD " | head -n 5; done; true",
@@ -40,6 +43,8 @@ static const char *const PASSING[] = {
     "set -eu; x=$(yes a | head -n 1); echo \"$x\"",
     "set -e; echo x | LC_ALL=C grep -v x | cat; echo a",
     "echo x | grep y; echo a",
+    (RESTORE "true | false; echo a"),
+    "set a; for x do echo $x | cat; done",
     "if seq 999999 | grep -q 1; then echo a; fi",
     "f() { true | false; }; f || echo a",
     "! true | false && echo a",
@@ -60,7 +65,9 @@ static void expect_result(const char *shell, const char *bash, const char *scrip
     BUF_LOCAL(output, SIZE_MAX);
     struct err_note note = {{0}};
     bool is_complete = false;
-    assert_int_equal(backup_script_wrap(script, &wrapped, &is_complete), ERR_OK);
+    assert_int_equal(
+        backup_script_wrap(script, strstr(script, RESTORE) == NULL, &wrapped, &is_complete),
+        ERR_OK);
     assert_int_equal(buf_append(&wrapped, bytes_of("", 1)), ERR_OK);
     const char *const argv[] = {"sh",
                                 "-c",
@@ -102,6 +109,8 @@ static void stages_are_checked_with_bash(void **state)
     (void)state;
     run_all_scripts("/bin/sh", "bash");
     expect_result("/bin/sh", "bash", "false | cat || echo a", true);
+    expect_result("/bin/sh", "bash", "set +o pipefail; " BAD " | cat", true);
+    expect_result("bash", NULL, "function f { yes a | head -n 1; }; f", true);
     expect_result("bash", NULL, "x=(a b); [[ a =~ a|b ]] && cat <(echo $x) |& cat", true);
 }
 
@@ -119,12 +128,12 @@ static void a_pipeline_that_cannot_be_wrapped_is_reported(void **state)
 {
     static const char *const SCRIPTS[] = {
         "eval 'a | b'", "su db -c 'a | b'", "sh -c \"a \\\"x\\\" | b\"", "a | 'b", "a | `",
-        "a | b )",      "if a | b"};
+        "a | b )",      "if a | b",         "sh -c \"sh -c 'a | b'\""};
     (void)state;
     for (size_t i = 0; i < COUNT_OF(SCRIPTS); i++) {
         BUF_LOCAL(wrapped, SIZE_MAX);
         bool is_complete = true;
-        assert_int_equal(backup_script_wrap(SCRIPTS[i], &wrapped, &is_complete), ERR_OK);
+        assert_int_equal(backup_script_wrap(SCRIPTS[i], true, &wrapped, &is_complete), ERR_OK);
         assert_false(is_complete);
     }
 }
