@@ -13,6 +13,9 @@ ROUNDS ?= 5
 TABLES ?= 1000000
 GB ?= 10
 MINUTES ?= 10
+SEED ?= 1
+ENABLE =
+ASAN =
 MUTANT_MINUTES ?= 2
 ARCH =
 BEFORE = HEAD~1
@@ -25,7 +28,7 @@ PREFIX ?= /usr/local
 MESON_BUILD = build/build.ninja
 
 .PHONY: all run test coverage test-firewalls test-shop instruction-baseline bench bench-general bench-raft bench-zookeeper bench-queue bench-queue-memory bench-logs bench-search bench-metrics bench-mixed bench-traces bench-fleet bench-containers bench-https nats-stories witness-nats witness-natscli bench-grpc bench-calls witness-grpc witness-logcli witness-jaeger witness-moving bench-registry bench-nacos bench-consul consul-stories bench-dns witness-dns witness-agent witness-login witness-logql witness-rules witness-otel witness-promql witness-oidc witness-oauth2-proxy bench-auth witness-dubbo witness-nacos bench-failover bench-delay bench-restart bench-restore bench-backup-cost bench-blocks bench-waiting bench-removals bench-groups bench-scale bench-stack witness sim sim-sanitized sim-mutants explore \
-	fuzz guard-property witness-spellings explore-mutants chaos chaos-gateway chaos-zookeeper chaos-registry chaos-queue chaos-logs chaos-fleet chaos-containers chaos-problems chaos-healthy chaos-mutants bench-checks deb static package-build check-released check-package check-package-wire check-cluster-up check-tunnel check-tutorial check-restore check-spring check-frameworks check-environments check-guides check-compose check-postgres-ha check-backups check-arm64 install clean format pages pictures bench-console gates check-fresh help
+	fuzz guard-property witness-spellings explore-mutants soak chaos chaos-gateway chaos-zookeeper chaos-registry chaos-queue chaos-logs chaos-fleet chaos-containers chaos-problems chaos-healthy chaos-mutants bench-checks deb static package-build check-released check-package check-package-wire check-cluster-up check-tunnel check-tutorial check-restore check-spring check-frameworks check-environments check-guides check-compose check-postgres-ha check-backups check-arm64 install clean format pages pictures bench-console gates check-fresh help
 
 all: $(MESON_BUILD)
 	ninja -C build
@@ -70,6 +73,7 @@ Simulation and long tests:
   test-shop             Run every failure scenario of examples/shop, including the slow ones
 
 Chaos tests (real processes; most run for MINUTES=10):
+  soak                  Operate a project on three machines under faults (needs root); SEED=1, STEPS=3,7, ASAN=1
   chaos                 Inject faults, clock steps and address changes, and kill the leader KILLS=20 times
   chaos-gateway         Load the gateways while instances flap, nodes die and routes change
   chaos-registry        Renew 2,000 Eureka instances while nodes are partitioned and killed
@@ -226,6 +230,13 @@ chaos-queue: $(MESON_BUILD)
 chaos-logs: $(MESON_BUILD)
 	ninja -C build flotilla
 	python3 tests/chaos/logs_chaos.py build/flotilla --minutes $(MINUTES)
+
+soak: SOAK_BUILD = $(if $(ASAN),build-dev,build)
+soak: $(MESON_BUILD)
+	test -f $(SOAK_BUILD)/build.ninja || meson setup build-dev -Dprofile=dev
+	ninja -C $(SOAK_BUILD) flotilla tests/lib/wall_clock.so
+	python3 -B tests/soak/soak.py $(SOAK_BUILD)/flotilla $(SOAK_BUILD)/tests/lib/wall_clock.so --seed $(SEED) --minutes $(MINUTES) \
+		--steps '$(STEPS)' --enable '$(ENABLE)'
 
 chaos-fleet: $(MESON_BUILD)
 	ninja -C build flotilla

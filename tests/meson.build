@@ -7,6 +7,7 @@ subdir('gates')
 subdir('unit')
 subdir('fuzz')
 subdir('chaos')
+subdir('soak')
 subdir('instructions')
 subdir('witness')
 # The simulator, all profiles: seeds that stay the same, and others that FLOTILLA_TEST_SEED chooses.

@@ -1,5 +1,5 @@
 # Real processes, killed under load. Times are judged in release builds only: sanitizers are slow.
-test('failover', python, suite: 'chaos', is_parallel: false, timeout: 240,
+test('failover', python, suite: 'chaos', is_parallel: false, priority: 2, timeout: 240,
   env: {'PYTHONDONTWRITEBYTECODE': '1'}, args: [files('failover.py'), flotilla_exe] + (profile == 'release' ? [] : ['--no-timing']))
 # Gateways under load while instances flap, nodes die and routes change.
 test('chaos_gateway', python, suite: 'chaos', timeout: 240,

@@ -33,7 +33,7 @@ class Pebble:
         self.home.mkdir()
         self.certificate, self.key, self.log = self.home / "cert.pem", self.home / "key.pem", self.home / "log"
         self.directory = f"https://{self.address}:{self.port}/dir"
-        machines.run("openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes", "-subj", "/CN=pebble",
+        machines.run("openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes", "-days", "3650", "-subj", "/CN=pebble",
                      "-addext", f"subjectAltName=IP:{self.address}", "-keyout", self.key, "-out", self.certificate)
         self.trust = ssl.create_default_context(cafile=self.certificate)
         (self.home / "config.json").write_text(json.dumps({"pebble": {

@@ -18,6 +18,7 @@ The program under test is the first argument of the script. Needs root. Standard
 
 import concurrent.futures
 import contextlib
+import dataclasses
 import http.client
 import json
 import os
@@ -43,6 +44,7 @@ from machines import PROGRAM, run
 from nameserver import NameServer
 from pebble import Pebble
 from rig import Answer, Failure, check, wait_until
+from wall_clock import WallClock
 from webhook import Webhook
 
 SOURCE = pathlib.Path(__file__).resolve().parents[2]
@@ -53,7 +55,9 @@ DOMAIN = "shop.example"  # resolves to the first three machines
 ALERTS_PATH = "/alerts"  # of the receiver `default`, at Production.webhook
 PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin"
 TOOLS = ("/usr/lib/systemd/systemd", "/usr/sbin/sshd", "ssh", "nft", "pebble", "restic", "wg", "wireguard-go")
+OFFSITE_FLAGS = ("--backup", "sftp:root@operator:vault", "--backup-ssh-key", ".ssh/id_ed25519", "--backup-known-hosts", ".ssh/known_hosts")
 CLONE_NEWNET = 0x40000000
+X509_V_FLAG_NO_CHECK_TIME = 0x200000
 COMMAND_LIMIT_S = 300
 
 # systemd restarts a server that has failed, which would hide the failure from the test.
@@ -69,6 +73,13 @@ echo 1 >"$2/cgroup.kill"
 until find "$2" -depth -type d -delete 2>/dev/null; do sleep 0.05; done
 umount --lazy "$1/disks"
 rm -r "$1"
+"""
+# A preloaded library cannot change the clock of a Go program.
+RESTIC_WITH_CLOCK = """#!/bin/sh
+if [ "$1" = backup ] || [ "$2" = backup ]; then
+    set -- "--time=$(date --date="$(od -An -td8 {file}) seconds" '+%F %T.%N')" "$@"
+fi
+exec /usr/bin/restic "$@"
 """
 SSH_UNIT = "[Service]\nType=notify\nExecStart=/usr/sbin/sshd -D\nKillMode=process\n"
 
@@ -111,6 +122,13 @@ def exchange(stream: socket.socket, method: str, url: str, body: bytes | None, h
         return Answer(response.status, dict(response.getheaders()), response.read())
 
 
+@dataclasses.dataclass(frozen=True)
+class Process:
+    pid: int  # as the test sees it
+    name: str
+    command: str
+
+
 class Machine:
     """A computer with systemd and sshd. Its disk survives power_off(). `private` is None if it has only a public address."""
 
@@ -119,9 +137,10 @@ class Machine:
         self.public = f"203.0.113.{number}"
         self.private = f"10.0.0.{number}" if has_private_address else None
         self.destination = f"root@{name}"  # for ssh and `cluster up`
-        self._disk = site.disks / name
+        self.disk = site.disks / name  # for a program that runs with Production.at_disks
+        self.root = site.files / name / "root"  # for the test, also while the machine is off; without /etc and /usr
         self._unshare: subprocess.Popen[str] | None = None
-        self._init_pid = 0
+        self.init_pid = 0
 
     def __repr__(self) -> str:
         return self.name
@@ -140,9 +159,10 @@ class Machine:
 
     def power_on(self) -> None:
         check(not self.is_on, f"{self.name} is already on")
+        self.cgroup = self.site.cgroup / f"{self.name}-{uuid.uuid4().hex[:8]}"
         self._unshare = subprocess.Popen(
-            [*self.site.at_disks, "unshare", "--mount", "--net", "--pid", "--ipc", "--uts", "--kill-child", "sh", str(BOOT), str(self._disk),
-             str(self.site.cgroup / f"{self.name}-{uuid.uuid4().hex[:8]}"), str(SOURCE), tempfile.gettempdir()],
+            [*self.site.at_disks, "unshare", "--mount", "--net", "--pid", "--ipc", "--uts", "--kill-child", "sh", str(BOOT), str(self.disk),
+             str(self.cgroup), str(SOURCE), tempfile.gettempdir()],
             stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, env={"PATH": PATH}, start_new_session=True)
 
     def wait_booted(self) -> None:
@@ -151,15 +171,15 @@ class Machine:
         line = process.stdout.readline()
         if line != "ready\n":
             raise Failure(f"{self.name} does not boot: {line}{process.communicate()[0]}")
-        self._init_pid = int(pathlib.Path(f"/proc/{process.pid}/task/{process.pid}/children").read_text())
+        self.init_pid = int(pathlib.Path(f"/proc/{process.pid}/task/{process.pid}/children").read_text())
         script = "ip link set lo up\n"
         for index, (network, address) in enumerate(self._networks()):
             run("ip", "link", "add", f"{network}{self.number}", "up", "master", network, "type", "veth",
-                "peer", "name", f"eth{index}", "address", f"02:00:00:00:{index:02x}:{self.number:02x}", "netns", self._init_pid)
+                "peer", "name", f"eth{index}", "address", f"02:00:00:00:{index:02x}:{self.number:02x}", "netns", self.init_pid)
             script += f"ip address add {address}/24 dev eth{index}; ip link set eth{index} up\n"
         self.sh(f"{script}ip route add default via {VISITOR}")
         print(file=process.stdin, flush=True)
-        wait_until(f"systemd runs on {self.name}", pathlib.Path(f"/proc/{self._init_pid}/root/run/systemd/private").exists, 60)
+        wait_until(f"systemd runs on {self.name}", pathlib.Path(f"/proc/{self.init_pid}/root/run/systemd/private").exists, 60)
         self.sh("systemctl is-system-running --wait || systemctl --failed; systemctl is-active ssh.service")
 
     def power_off(self) -> None:
@@ -168,16 +188,34 @@ class Machine:
             return
         for network, _ in self._networks():
             run("ip", "link", "delete", f"{network}{self.number}", expected=None)
-        if self._init_pid and self._unshare.poll() is None:
-            os.kill(self._init_pid, signal.SIGKILL)
+        if self.init_pid and self._unshare.poll() is None:
+            os.kill(self.init_pid, signal.SIGKILL)
         self._unshare.communicate(timeout=COMMAND_LIMIT_S)
-        self._unshare, self._init_pid = None, 0
+        self._unshare, self.init_pid = None, 0
+
+    def shut_down(self) -> None:
+        """Lets systemd stop all units, and then turns the machine off."""
+        assert self._unshare
+        os.kill(self.init_pid, signal.SIGRTMIN + 4)  # starts poweroff.target
+        self._unshare.wait(COMMAND_LIMIT_S)
+        self.power_off()
+
+    def processes(self) -> list[Process]:
+        """Returns systemd and its descendants, in the order of their IDs."""
+        found = []
+        for directory, _, _ in os.walk(self.cgroup):
+            with contextlib.suppress(OSError):  # the control group has just been removed
+                for pid in pathlib.Path(directory, "cgroup.procs").read_text().split():
+                    with contextlib.suppress(OSError):  # the process has just ended
+                        name, command = (pathlib.Path("/proc", pid, file).read_text(errors="replace") for file in ("comm", "cmdline"))
+                        found.append(Process(int(pid), name.strip(), command.replace("\0", " ").strip()))
+        return sorted(found, key=lambda process: process.pid)
 
     def command(self, *args: object) -> list[str]:
         """Returns a command line for subprocess that runs a program here, as root in /root."""
         check(self.is_on, f"{self.name} is off")
-        variables = {"PATH": PATH, "HOME": "/root", "LANG": "C.UTF-8", **passed_environment()}
-        return ["nsenter", "--all", "--target", str(self._init_pid), "env", "--ignore-environment", "--chdir=/root",
+        variables = {"PATH": PATH, "HOME": "/root", "LANG": "C.UTF-8", **self.site.variables()}
+        return ["nsenter", "--all", "--target", str(self.init_pid), "env", "--ignore-environment", "--chdir=/root",
                 *(f"{name}={value}" for name, value in variables.items()), *map(str, args)]
 
     def run(self, *args: object, expected: int | None = 0, given: str | bytes = b"") -> str:
@@ -206,13 +244,15 @@ class Machine:
 
     def log(self, unit: str = "flotilla") -> str:
         """Returns the unit's journal of all boots. The machine may be off."""
-        return str(run(*self.site.at_disks, "journalctl", "--directory", self._disk / "root/var/log/journal", "--output=cat", "--unit", unit,
+        return str(run(*self.site.at_disks, "journalctl", "--directory", self.disk / "root/var/log/journal", "--output=cat", "--unit", unit,
                        expected=None))
 
     def request(self, method: str, target: str, body: bytes | None = None, headers: Mapping[str, str] | None = None) -> Answer:
         """Sends a request to this node's API, over TLS and with the operator's token."""
         context = self.site.context()
         trust = ssl.create_default_context(cadata=context["ca"])
+        if self.site.clock:
+            trust.verify_flags |= X509_V_FLAG_NO_CHECK_TIME
         with socket.create_connection((self.public, 8501), rig.ANSWER_S) as plain:
             return exchange(trust.wrap_socket(plain, server_hostname=self.name), method, f"https://{self.name}:8501{target}", body,
                             {"X-Consul-Token": context["token"], **(headers or {})})
@@ -253,15 +293,17 @@ class Production:
     up                      False leaves the machines empty, for a test that calls cluster_up() itself
     program                 the binary of the operator, which cluster_up() installs
     storage                 "disk" keeps the machines' files in the temporary directory, so that a sync has its real cost
+    disk_bytes              gives each machine a file system of its own, in memory, with this size
+    clock                   the wall clock of the programs that systemd, sshd and the test start on the machines
     """
 
     def __init__(self, size: int = 3, *, private_network: bool = True, offsite: bool = False, certificate_lifetime_s: int = 86400,
                  settings: Mapping[str, str] | None = None, up: bool = True, program: pathlib.Path = PROGRAM,
-                 storage: Literal["memory", "disk"] = "memory") -> None:
+                 storage: Literal["memory", "disk"] = "memory", disk_bytes: int | None = None, clock: WallClock | None = None) -> None:
         self.machines: list[Machine] = []  # m1 comes first; without the operator's computer
         self._size, self._has_private_network, self._has_offsite, self._runs_up = size, private_network, offsite, up
         self._certificate_lifetime_s, self._settings, self._program = certificate_lifetime_s, settings, program
-        self._storage = storage
+        self._storage, self._disk_bytes, self.clock = storage, disk_bytes, clock
         self._context: dict[str, str] = {}
         self._stack = contextlib.ExitStack()
 
@@ -288,6 +330,14 @@ class Production:
         for machine in self.machines:
             print("".join(f"# {machine.name}: {line}\n" for line in machine.log().splitlines()[-lines:]), end="", flush=True)
 
+    def variables(self) -> dict[str, str]:
+        """Returns the environment of the programs on the machines."""
+        variables = passed_environment()
+        if self.clock:
+            variables.update(LD_PRELOAD=str(self.clock.library), WALL_CLOCK_FILE=str(self.clock.file),
+                             ASAN_OPTIONS=f"verify_asan_link_order=0:{variables['ASAN_OPTIONS']}")
+        return variables
+
     # ---- setup
 
     def _enter_public_network(self) -> None:
@@ -310,7 +360,7 @@ class Production:
             stdout=subprocess.PIPE, start_new_session=True))
         check(janitor.stdout and janitor.stdout.readline() == b"ready\n", f"cannot mount a tmpfs, or create {self.cgroup}")
         self.at_disks = ["nsenter", "--mount", "--target", str(janitor.pid)]  # runs a program that sees the disks
-        self._files = pathlib.Path(f"/proc/{janitor.pid}/root{self.disks}")
+        self.files = pathlib.Path(f"/proc/{janitor.pid}/root{self.disks}")
 
     def _start_servers(self) -> None:
         self.dns = NameServer(VISITOR)
@@ -319,7 +369,7 @@ class Production:
         self.pebble = PublicPebble(self._home, self._certificate_lifetime_s)
         self._stack.enter_context(self.pebble)
         for name in ("host", "operator"):
-            run("ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-C", name, "-f", self._files / f"{name}-key")
+            run("ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-C", name, "-f", self.files / f"{name}-key")
 
     def _create_machines(self) -> None:
         self.operator = self._create_machine("operator", OPERATOR_NUMBER, False)
@@ -327,14 +377,16 @@ class Production:
         with concurrent.futures.ThreadPoolExecutor() as pool:
             list(pool.map(Machine.boot, [self.operator, *self.machines]))
         self.operator.write("/usr/local/bin/flotilla", self._program.read_bytes(), 0o755)
-        self.operator.write(".ssh/id_ed25519", (self._files / "operator-key").read_bytes(), 0o600)
-        self.operator.write(".ssh/known_hosts", f"operator,m* {(self._files / 'host-key.pub').read_text()}")
+        self.operator.write(".ssh/id_ed25519", (self.files / "operator-key").read_bytes(), 0o600)
+        self.operator.write(".ssh/known_hosts", f"operator,m* {(self.files / 'host-key.pub').read_text()}")
         self.operator.write("acme-ca.pem", self.pebble.certificate.read_bytes())
         self.point_domain(DOMAIN, *self.machines)
 
     def _create_machine(self, name: str, number: int, has_private_address: bool) -> Machine:
         machine = Machine(self, name, number, has_private_address)
-        seed = self._files / name / "seed"
+        if self._disk_bytes:
+            run(*self.at_disks, "mount", "--mkdir", "-t", "tmpfs", "-o", f"mode=755,size={self._disk_bytes}", "tmpfs", machine.disk)
+        seed = self.files / name / "seed"
         for path, text in self._first_files(name).items():
             (seed / path).parent.mkdir(parents=True, exist_ok=True)
             (seed / path).write_text(text)
@@ -345,7 +397,7 @@ class Production:
         return machine
 
     def _first_files(self, name: str) -> dict[str, str]:
-        variables = " ".join(json.dumps(f"{key}={value}") for key, value in passed_environment().items())
+        variables = " ".join(json.dumps(f"{key}={value}") for key, value in self.variables().items())
         # Every unit can write reports to the temporary directory. A sanitizer needs system calls that the backup's filter denies.
         reports = f"[Service]\nReadWritePaths=-{tempfile.gettempdir()}\nPrivateTmp=no\n"
         sanitizer = "SystemCallFilter=\nLockPersonality=no\n" if has_sanitizer(str(PROGRAM)) else ""
@@ -354,7 +406,7 @@ class Production:
             "etc/hosts": f"127.0.0.1 localhost\n127.0.1.1 {name}\n",
             "etc/machine-id": f"{uuid.uuid4().hex}\n",
             "etc/resolv.conf": f"nameserver {VISITOR}\n",
-            "etc/ssh/host-key": (self._files / "host-key").read_text(),
+            "etc/ssh/host-key": (self.files / "host-key").read_text(),
             "etc/ssh/ssh_config": "KexAlgorithms curve25519-sha256\nConnectTimeout 10\n",
             "etc/ssh/sshd_config": "HostKey /etc/ssh/host-key\nSubsystem sftp internal-sftp\n" + (f"SetEnv {variables}\n" if variables else ""),
             "etc/systemd/journald.conf": "[Journal]\nStorage=persistent\nReadKMsg=no\nAudit=\nRateLimitBurst=0\n",
@@ -363,12 +415,14 @@ class Production:
             "etc/systemd/system/ssh.service": SSH_UNIT,
             "etc/systemd/system/flotilla.service.d/test.conf": reports + REPORT_FAILED_EXIT,
             "etc/systemd/system/flotilla-backup.service.d/test.conf": reports + sanitizer,
-            "root/.ssh/authorized_keys": (self._files / "operator-key.pub").read_text(),
+            "root/.ssh/authorized_keys": (self.files / "operator-key.pub").read_text(),
             "var/lib/dpkg/status": package_database(),
             # apt has no sources here, and dpkg has no lists of files to audit.
             "usr/local/bin/apt-get": "#!/bin/sh\n",
             "usr/local/bin/dpkg": "#!/bin/sh\n",
         }
+        if self.clock:
+            files["usr/local/bin/restic"] = RESTIC_WITH_CLOCK.format(file=self.clock.file)
         if self._settings and name != "operator":
             lines = "".join(f"{key}: {value}\n" for key, value in self._settings.items())
             files["etc/flotilla/flotilla.yaml"] = (SOURCE / "system/flotilla.yaml").read_text() + lines
@@ -422,11 +476,10 @@ class Production:
 
     def cluster_up(self, *args: Machine | str, expected: int | None = 0) -> str:
         """Runs `flotilla cluster up` with machines and further flags, and with this site's ACME server, alert receiver and backups."""
-        offsite = ["--backup", "sftp:root@operator:vault", "--backup-ssh-key", ".ssh/id_ed25519", "--backup-known-hosts", ".ssh/known_hosts"]
         self._context = {}
         return self.flotilla("cluster", "up", *(arg.destination if isinstance(arg, Machine) else arg for arg in args),
                              "--from", "/usr/local/bin/flotilla", "--acme-directory", self.pebble.directory, "--acme-ca", "acme-ca.pem",
-                             "--alerts", self.webhook.url(ALERTS_PATH), *(offsite if self._has_offsite else []), expected=expected)
+                             "--alerts", self.webhook.url(ALERTS_PATH), *(OFFSITE_FLAGS if self._has_offsite else []), expected=expected)
 
     def context(self) -> dict[str, str]:
         """Returns the context that `cluster up` has saved, with its `token` and `ca`."""

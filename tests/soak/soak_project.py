@@ -1,0 +1,87 @@
+"""Writes the shop's checkouts on the operator's computer, with the service file that `init` and `add` generate.
+
+The machines have no internet, so uv is a stand-in that copies Debian's psycopg2, and PostgreSQL's image is that of database_images.py.
+"""
+
+import pathlib
+import re
+
+import database_images
+from production import DOMAIN
+from rig import check
+from soak_world import Environment, World
+
+SOURCE = pathlib.Path(__file__).resolve().with_name("shop")
+UV = '#!/bin/sh\nwhile [ "$1" != --target ]; do shift; done\ncp -r /usr/lib/python3/dist-packages/psycopg2 "$2"\n'
+# What a team adds by hand, because `init` cannot know it.
+EDITS = {
+    "\n  shop:\n": "\n  shop:\n    scale: 2\n",
+    "needs: [db]": "needs: [db, 'queue:shop_MAIL']",
+    "      PYTHONUNBUFFERED: '1'\n": "      PYTHONUNBUFFERED: '1'\n      MAIL_SUBJECT: shop.mail\n      PAYMENT_KEY: secret:payment-key\n",
+}
+ADDITIONS = """
+  prices:
+    run: python3 shop_prices.py
+    dir: .
+    ignore: [version, flotilla.yaml, .flotilla]
+    port: 80
+    protocol: http
+    adaptive_rollout: true
+
+  uploads:
+    run: python3 shop_uploads.py
+    dir: .
+    ignore: [version, flotilla.yaml, .flotilla]
+    volumes: [uploads]
+    route: [shop.example/upload, shop.example/list/upload]
+    protocol: http
+    adaptive_rollout: true
+
+  report:
+    run: . .flotilla/python.sh && python3 shop_tasks.py report
+    prepare: *build-shop
+    dir: .
+    needs: [db]
+    after: [shop]
+    job: {schedule: '* * * * *', timeout: 30s}
+
+environments:
+  staging: &copy
+    services:
+      shop:
+        route: ${environment}.shop.example
+        needs: [db, 'queue:${project}_MAIL']
+        env: {MAIL_SUBJECT: '${project}.mail'}
+      shop-worker:
+        needs: [db, 'queue:${project}_MAIL']
+        env: {MAIL_STREAM: '${project}_MAIL'}
+      uploads:
+        route: ['${environment}.shop.example/upload', '${environment}.shop.example/list/upload']
+  pr-*: *copy
+"""
+
+
+def generate(world: World, images: pathlib.Path) -> None:
+    """Creates the repository from which the checkouts are copied."""
+    operator = world.site.operator
+    operator.write("/usr/local/bin/uv", UV, 0o755)
+    operator.run("cp", "-r", SOURCE, "shop")
+    world.succeed("init", "--host", DOMAIN, directory="shop")
+    world.succeed("add", "postgres", directory="shop")
+    text = database_images.replace_images(operator.run("cat", "shop/flotilla.yaml"), images)
+    for old, new in EDITS.items():
+        check(old in text, f"the generated service file lacks {old!r}")
+        text = text.replace(old, new)
+    world.service_file = text + ADDITIONS
+
+
+def write_checkout(world: World, environment: Environment, version: str | None = None) -> None:
+    """Gives the checkout the environment's current names of services, and its current version or the given one."""
+    directory = world.site.operator.root / "root" / environment.directory
+    if not directory.exists():
+        world.site.operator.sh(f"mkdir {environment.name}; cp -r shop {environment.directory}")
+    text, database = world.service_file, environment.names["db"]
+    for original, name in environment.names.items():
+        text = re.sub(rf"(?m)^( +){original}:$", rf"\1{name}:", text)
+    (directory / "flotilla.yaml").write_text(text.replace("needs: [db", f"needs: [{database}").replace("${DB_", f"${{{database.upper()}_"))
+    (directory / "version").write_text(version or environment.version)

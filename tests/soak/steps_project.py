@@ -1,0 +1,168 @@
+"""What a team does with one environment's services. The runner holds the environment's lock."""
+
+import json
+
+import soak_visitors
+from soak_project import write_checkout
+from soak_turn import Turn, succeeded_or_says
+from soak_world import MARKER, require
+
+DEFECTS = ("exits-at-start", "fails-every-page", "fails-inner-pages")  # see shop/shop_front.py
+
+
+def served(turn: Turn, field: str) -> str:
+    return str(json.loads(soak_visitors.read(turn.world, turn.environment, "/"))[field])
+
+
+def deploy(turn: Turn, *flags: str) -> None:
+    """--force lets the team repeat a release that a fault has rolled back."""
+    world, environment = turn.world, turn.environment
+
+    def mixed_versions() -> object:
+        services = world.services(environment)
+        artifacts = {name: services[environment.names[name]]["release"]["artifact"] for name in ("shop", "shop-worker")}
+        return len(set(artifacts.values())) > 1 and f"the services have different files: {artifacts}"
+
+    def after_kill() -> None:
+        if world.is_enabled("killed_deploy_finishes"):
+            world.eventually(5, mixed_versions)
+
+    write_checkout(world, environment)
+    turn.run("deploy", *environment.flags, "--force", *flags, after_kill=after_kill)
+
+
+def end_monitoring(turn: Turn, *services: str) -> None:
+    for name in services:
+        turn.repeat("promote", *turn.environment.flags, turn.environment.names[name], accept=succeeded_or_says("no rollout is in progress"))
+
+
+def wait_until_served(turn: Turn, field: str, value: str) -> None:
+    world, environment = turn.world, turn.environment
+
+    def complaint() -> object:
+        release = world.services(environment)["shop"]["release"]
+        if release["phase"] in ("failed", "rolled_back") and world.disturbances and not world.is_enabled("good_release_survives_faults"):
+            world.log(f"a good release has ended as {release['phase']}: {release['reason'][:200]}")
+            return None
+        return (found := served(turn, field)) != value and f"the {field} is {found} instead of {value}: {release}"
+
+    world.eventually(5, complaint)
+
+
+def create_environment(turn: Turn) -> None:
+    environment = turn.environment
+    turn.world.site.point_domain(environment.host, *turn.world.members)
+    write_checkout(turn.world, environment)
+    environment.payment_key = f"{MARKER}.{environment.name}.key"
+    turn.run("queue", "add", f"{environment.project}_MAIL", f"{environment.project}.mail")
+    turn.run("secret", "set", *environment.flags, "payment-key", given=environment.payment_key)
+    deploy(turn)
+
+
+def remove_environment(turn: Turn) -> None:
+    turn.run("remove", *turn.environment.flags, "--volumes", "--yes")
+    turn.run("queue", "rm", f"{turn.environment.project}_MAIL", accept=succeeded_or_says("not found"))
+
+
+def release(turn: Turn) -> None:
+    turn.environment.version = f"{turn.environment.name}-{turn.step.number}"
+    deploy(turn)
+    wait_until_served(turn, "version", turn.environment.version)
+
+
+def broken_release(turn: Turn) -> None:
+    world, environment = turn.world, turn.environment
+    before = world.services(environment)["shop"]["release"]["number"]
+    defect = turn.chance.choice(DEFECTS)
+
+    def newest() -> dict[str, object]:
+        return dict(world.services(environment)["shop"]["release"])
+
+    with turn.outage(f"{environment.name} gets a release that {defect}", environment):
+        write_checkout(world, environment, f"{turn.step.number}-{defect}")
+        turn.run("deploy", *environment.flags, "--only", "shop", accept=lambda _: newest()["number"] != before)
+        world.eventually(5, lambda: (found := newest())["phase"] not in ("failed", "rolled_back") and f"the broken release stays: {found}")
+        write_checkout(world, environment)
+
+
+def roll_back(turn: Turn) -> None:
+    """Makes a release first, because older ones may need a database that has another name now."""
+    world, environment = turn.world, turn.environment
+    end_monitoring(turn, "shop")
+    number = world.services(environment)["shop"]["stable"]
+    environment.version = f"{environment.name}-{turn.step.number}"
+    deploy(turn, "--only", "shop")
+    if world.is_enabled("rollback_keeps_secrets"):
+        new_secret(turn)
+    turn.run("rollback", *environment.flags, "shop", number, accept=succeeded_or_says("already"))
+    world.eventually(5, lambda: served(turn, "version") == environment.version and "the rollback has not replaced the release")
+    if world.is_enabled("rollback_keeps_secrets"):
+        wait_until_served(turn, "key", environment.payment_key)
+
+
+def roll_back_project(turn: Turn) -> None:
+    before = turn.environment.version
+    deploy(turn)
+    release(turn)
+    turn.repeat("rollback", *turn.environment.flags)
+    wait_until_served(turn, "version", before)
+
+
+def scale(turn: Turn) -> None:
+    world, environment = turn.world, turn.environment
+    name, count = environment.names[turn.chance.choice(("shop", "prices", "shop-worker"))], turn.chance.randint(1, 3)
+    turn.run("scale", *environment.flags, name, count)
+    world.eventually(5, lambda: (ready := world.services(environment)[name]["ready"]) != count and f"{name} has {ready} of {count} instances")
+
+
+def restart_database(turn: Turn) -> None:
+    """The clients then write to connections whose other end is gone."""
+    with turn.outage(f"the database of {turn.environment.name} restarts", turn.environment):
+        turn.run("restart", *turn.environment.flags, turn.environment.names["db"])
+
+
+def new_secret(turn: Turn) -> None:
+    environment = turn.environment
+    environment.payment_key = f"{MARKER}.{environment.name}.key{turn.step.number}"
+    turn.run("secret", "set", *environment.flags, "payment-key", given=environment.payment_key)
+    wait_until_served(turn, "key", environment.payment_key)
+
+
+def change_database_password(turn: Turn) -> None:
+    turn.run("secret", "set", *turn.environment.flags, "db-password", given=f"{MARKER}@/{turn.step.number}")
+    release(turn)
+
+
+def rename_service(turn: Turn) -> None:
+    environment = turn.environment
+    original = turn.chance.choice(("shop-worker", "uploads", "report"))
+    environment.names[original] = f"{original}{turn.step.number}"
+    with turn.outage(f"{original} of {environment.name} gets a new name", environment):
+        deploy(turn, "--remove-orphans")
+
+
+def rename_database(turn: Turn) -> None:
+    world, environment = turn.world, turn.environment
+    environment.names["db"] = f"db{turn.step.number}"
+    with turn.outage(f"the database of {environment.name} gets a new name", environment):
+        if turn.chance.random() < 0.5:  # the team forgets the flag at first
+            write_checkout(world, environment)
+            world.flotilla("deploy", *environment.flags, directory=environment.directory)
+        deploy(turn, "--remove-orphans")
+        while not world.is_enabled("good_release_survives_faults"):
+            end_monitoring(turn, "shop", "shop-worker")
+            if all(one["release"]["phase"] not in ("failed", "rolled_back") for one in world.services(environment).values()):
+                break
+            world.log("deploys again, because a good release was rolled back")
+            deploy(turn)
+    environment.renamed_at = world.now()
+
+
+def remove_service(turn: Turn) -> None:
+    """Removes a service by mistake, and deploys it again. Its volume must keep its data."""
+    environment = turn.environment
+    name = environment.names[turn.chance.choice(("shop-worker", "prices", "uploads", "report", "db"))]
+    with turn.outage(f"{name} of {environment.name} is removed", environment):
+        turn.run("remove", *environment.flags, name, accept=succeeded_or_says("no such service"))
+        require(7, name not in turn.world.services(environment), f"{name} is still listed")
+        deploy(turn, "--only", name)
