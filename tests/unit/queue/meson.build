@@ -11,4 +11,6 @@ rows = [
     'with': node_rigs, 'backend': 'epoll', 'timeout': 600, 'priority': 2, 'runs': {'_1': ['*messages*'], '_2': ['*',
     '*messages*']}},
   {'layer': 'serve', 'names': ['js_batch']},
+  {'layer': 'serve', 'names': ['js_directory'], 'link_args': '-Wl,--wrap=broker_set_stream_lookup,--wrap=stream_directory_get',
+    'with': node_rigs, 'backend': 'epoll'},
 ]

@@ -338,9 +338,22 @@ void js_delete_unfinished_restore(struct js_thread_state *edge, struct bytes nam
 
 /* ---- watching for changes -------------------------------------------------------------------- */
 
-static enum err refresh_directory_in_txn(void *context, struct table_txn *txn)
+struct directory_read {
+    struct node_reading reading;
+    struct js_thread_state *edge;
+    enum err err;
+};
+
+/* The watch must have named every stream that `highest_id` counts. A new stream would otherwise
+ * look deleted, and its origins would stop holding messages for it. */
+static void on_directory_snapshot(struct node_reading *reading, enum err err,
+                                  const struct node_snapshot *snapshot)
 {
-    return js_directory_refresh(context, txn);
+    struct directory_read *read = CONTAINER_OF(reading, struct directory_read, reading);
+    if (err == ERR_OK && !read->edge->directory.all_changed) {
+        node_deliver_changes(read->edge->node_edge, snapshot);
+    }
+    read->err = err == ERR_OK ? js_directory_refresh(read->edge, snapshot->txn) : err;
 }
 
 static void on_directory_retry(struct loop_timer *timer)
@@ -376,7 +389,9 @@ static void on_directory_refresh(struct loop_call *call)
 {
     struct js_thread_state *edge = CONTAINER_OF(call, struct js_thread_state, directory.refresh);
     struct js_stream_directory_cache *directory = &edge->directory;
-    enum err err = node_peek(edge->node_edge, 0, refresh_directory_in_txn, edge);
+    struct directory_read read = {.reading.done = on_directory_snapshot, .edge = edge};
+    CHECK_OK(node_read(edge->node_edge, &(struct node_call){0}, NODE_STALE, &read.reading));
+    const enum err err = read.err;
     if (err != ERR_OK ||
         (directory->is_broker_full && !loop_timer_is_set(&directory->retry_timer))) {
         clk_ns pause = err != ERR_OK ? DIRECTORY_RETRY : 100 * DIRECTORY_RETRY;
