@@ -90,10 +90,14 @@ def hung_threads_and_helpers_cost_no_instance() -> None:
     for name in (*helpers, "flotilla-shim"):
         hold(second, pid_of(second, name))
     hold(first, unit(first, "MainPID"))
+    stuck_filter = pid_of(third, "flotilla-filter")
+    hold(third, stuck_filter)
     tunnel = wireguard_go()
     for name in tunnel:
         hold(third, *third.run("ls", f"/proc/{pid_of(third, name)}/task").split())
     wait_named(*((third, name, REPLACED) for name in tunnel))
+    wait_until("the filter process is replaced",
+               lambda: third.run("pgrep", "-nx", "flotilla-filter", expected=None).strip() not in ("", stuck_filter), LIMIT_S, 0.5)
     wait_named((first, "main thread", RESTARTED), (second, "flotilla-shim shop", "makes no progress"),
                *((second, name, REPLACED) for name in helpers))
     check(instance_pids() == before, "an instance has restarted")

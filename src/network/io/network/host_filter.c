@@ -389,13 +389,10 @@ void host_filter_main(int router, uint32_t tag)
         if (is_requested && recv(router, message, 1, 0) != 1) {
             _exit(0);
         }
-        const struct err_note before = filter.problem;
         filter.is_needed = is_requested ? message[0] != 0 : filter.is_needed;
         update_firewalls(&filter, is_requested);
-        if (is_requested || strcmp(before.text, filter.problem.text) != 0) {
-            message[0] = (char)is_requested;
-            memcpy(message + 1, filter.problem.text, sizeof(filter.problem.text));
-            (void)send(router, message, sizeof(message), MSG_NOSIGNAL);
-        }
+        message[0] = (char)is_requested;
+        memcpy(message + 1, filter.problem.text, sizeof(filter.problem.text));
+        (void)send(router, message, sizeof(message), MSG_NOSIGNAL);
     }
 }

@@ -137,6 +137,7 @@ struct router_filter {
     struct router_fd_watch watch; /* closed if the router did not start as root */
     bool is_needed;               /* as last requested */
     bool is_pending;
+    uint32_t silent_ticks; /* while it is needed, the process sends a message every second */
     struct err_note problem;
 };
 

@@ -24,6 +24,7 @@
 
 enum {
     TICK_MS = 250,
+    FILTER_SILENT_TICKS = 10,
     RESTORE_LIMIT_S = 5 /* wg waits forever for a wireguard-go that hangs */
 };
 
@@ -155,8 +156,21 @@ static void on_filter_message(struct router *router, struct router_fd_watch *wat
         router_watch_close(router, watch);
     }
     router->filter.is_pending = router->filter.is_pending && watch->fd >= 0 && message[0] == 0;
+    router->filter.silent_ticks = 0;
+    if (message[1] != '\0' && strcmp(router->filter.problem.text, message + 1) != 0 &&
+        !router->owes_reply) {
+        router_announce_change(router);
+    }
     (void)err_note_set(&router->filter.problem, ERR_DENIED, "%s", message + 1);
-    if (message[1] != '\0' && !router->owes_reply) {
+}
+
+/* Makes the server repeat its plan, whose reply then waits for the silent filter process. The server
+ * replaces a router whose reply stays late, and the filter process with it. */
+static void check_filter_progress(struct router *router)
+{
+    struct router_filter *filter = &router->filter;
+    if (filter->watch.fd >= 0 && filter->is_needed &&
+        ++filter->silent_ticks == FILTER_SILENT_TICKS) {
         router_announce_change(router);
     }
 }
@@ -305,7 +319,8 @@ static void handle_next_event(struct router *router)
     }
     router_firewall_update(router);
     update_filter(router);
-    if (router->owes_reply && router->firewall.child == 0 && !router->filter.is_pending) {
+    if (router->owes_reply && router->firewall.child == 0 && !router->filter.is_pending &&
+        router->filter.silent_ticks < FILTER_SILENT_TICKS) {
         reply_to_server(router);
     }
 }
@@ -348,6 +363,7 @@ void router_main(int listener, int home, uid_t owner, gid_t group)
         if (has_filter && router->filter.watch.fd < 0 && router->server.fd >= 0) {
             _exit(1);
         }
+        check_filter_progress(router);
         router_relay_tick(router);
         router_calls_report_activity(router);
         router_processes_tick(router);
