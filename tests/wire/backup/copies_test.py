@@ -115,6 +115,24 @@ def a_node_accepts_no_file_name_and_no_other_command() -> None:
         check(response[4] == response_type, (path, response))
 
 
+def a_second_backup_does_not_disturb_the_creation_of_a_repository() -> None:
+    def command(action: str) -> list[str]:
+        return [PROGRAM, "--backup-copies", str(fleet.root), "0", action, "7"]
+
+    def status_of(action: str) -> int:
+        return subprocess.run(command(action), input=b"", capture_output=True, check=False).returncode
+
+    keys = fleet.root / "backup-copies/7/keys"
+    check(status_of("prepare") == 0, "the directory is not prepared")
+    with subprocess.Popen(command("serve"), stdin=subprocess.PIPE, stdout=subprocess.PIPE, bufsize=0) as first:
+        assert first.stdin and first.stdout
+        first.stdin.write(struct.pack(">IBI", 5, 1, 3))
+        check(first.stdout.read(9), "the server does not respond")
+        keys.mkdir()
+        check(status_of("prepare") == 0 and status_of("serve") != 0 and keys.exists(), "the second backup has taken the repository over")
+    check(status_of("serve") == 0 and not keys.exists(), "the key of an interrupted creation stays")
+
+
 def an_inconsistent_backup_is_a_problem() -> None:
     key = node_key()
     stored = rig.ask(node(1).http, "PUT", "/v1/flotilla/offsite/backup/rows", json.dumps({**backup_of("rows"), "consistent": False}), key)
@@ -160,6 +178,7 @@ if __name__ == "__main__":
             a_volume_without_a_backup_is_shown,
             the_schedule_copies_a_volume_to_the_next_node,
             a_node_accepts_no_file_name_and_no_other_command,
+            a_second_backup_does_not_disturb_the_creation_of_a_repository,
             an_inconsistent_backup_is_a_problem,
             a_question_reaches_the_terminal,
             the_copies_outlast_the_schedule,

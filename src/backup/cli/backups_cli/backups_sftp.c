@@ -12,6 +12,7 @@
 
 #include <errno.h>
 #include <stdio.h>
+#include <sys/file.h>
 #include <sys/statvfs.h>
 #include <unistd.h>
 
@@ -382,7 +383,6 @@ static int serve_sftp(int data_dir, uint64_t reserve_bytes)
 static int describe_repository(const char *path, uint64_t reserve_bytes, bool prepares)
 {
     char file[FILE_PATH_MAX];
-    struct err_note note = {{0}};
     (void)snprintf(file, sizeof(file), "%s/config", path);
     const bool exists = access(file, F_OK) == 0;
     if (!exists && errno != ENOENT) {
@@ -395,9 +395,8 @@ static int describe_repository(const char *path, uint64_t reserve_bytes, bool pr
     struct stat mark = {0};
     const bool is_full = (prepares && stat(file, &mark) == 0 && unlink(file) == 0) || spare <= 0;
     if (prepares && !exists) {
-        /* An interrupted `restic init` leaves a key that would prevent the next one. */
         (void)mkdir(BACKUP_COPIES_DIR, 0700);
-        if (file_tree_remove(path, &note) != ERR_OK || mkdir(path, 0700) != 0) {
+        if (mkdir(path, 0700) != 0 && errno != EEXIST) {
             return CLIENT_FAILED;
         }
     }
@@ -406,6 +405,24 @@ static int describe_repository(const char *path, uint64_t reserve_bytes, bool pr
                  (long long)mark.st_size + (spare < 0 ? -spare : 0),
                  (unsigned long long)(prepares ? directory_bytes(AT_FDCWD, path) : 0));
     return CLIENT_OK;
+}
+
+/* Lets only one `restic init` at a time use the repository in the working directory. After a change
+ * of leader, two nodes can run a backup, and the key of one does not fit the other's configuration.
+ * The lock lasts until this process exits. */
+static bool reserve_if_uninitialized(void)
+{
+    struct err_note note = {{0}};
+    if (access("config", F_OK) == 0) {
+        return true;
+    }
+    const int lock = open(".", FILE_TREE_DIR_FLAGS);
+    if (lock < 0 || flock(lock, LOCK_EX | LOCK_NB) != 0) {
+        return false;
+    }
+    /* An interrupted `restic init` leaves a key that would prevent the next one. */
+    return access("config", F_OK) == 0 ||
+           (errno == ENOENT && file_tree_remove("./keys", &note) == ERR_OK);
 }
 
 int backups_serve_copies(int argc, char **argv)
@@ -423,8 +440,9 @@ int backups_serve_copies(int argc, char **argv)
     (void)snprintf(path, sizeof(path), BACKUP_COPIES_DIR "/%llu", (unsigned long long)id);
     if (strcmp(action, "serve") == 0) {
         const int data_dir = open(".", FILE_TREE_DIR_FLAGS);
-        return data_dir >= 0 && chdir(path) == 0 ? serve_sftp(data_dir, reserve_bytes)
-                                                 : CLIENT_FAILED;
+        return data_dir >= 0 && chdir(path) == 0 && reserve_if_uninitialized()
+                   ? serve_sftp(data_dir, reserve_bytes)
+                   : CLIENT_FAILED;
     }
     if (strcmp(action, "remove") == 0) {
         return file_tree_remove(BACKUP_COPIES_DIR, &note) == ERR_OK && puts("{}") >= 0
