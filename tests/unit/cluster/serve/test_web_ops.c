@@ -88,8 +88,7 @@ static void show(struct node_reading *reading)
 
 void node_deliver_changes(struct node_edge *edge, const struct node_snapshot *snapshot)
 {
-    (void)edge;
-    (void)snapshot;
+    (void)edge, (void)snapshot;
 }
 
 enum err node_read(struct node_edge *edge, const struct node_call *call,
@@ -165,8 +164,7 @@ void node_look_stop(struct node_look *look)
 enum err node_watch_add(struct node_edge *edge, struct node_watch *watch, enum table_id table,
                         struct bytes key, bool prefix)
 {
-    (void)edge, (void)table;
-    (void)key, (void)prefix;
+    (void)edge, (void)table, (void)key, (void)prefix;
     if (fake.watch_err != ERR_OK) {
         return fake.watch_err;
     }
@@ -194,16 +192,14 @@ void node_listen(struct node_edge *edge, struct node_listener *listener)
 
 void node_unlisten(struct node_edge *edge, struct node_listener *listener)
 {
-    (void)edge;
-    (void)listener;
+    (void)edge, (void)listener;
     fake.listener = NULL;
 }
 
 enum err node_propose(struct node_edge *edge, const struct node_call *call, uint16_t kind,
                       struct bytes body, struct node_proposal *proposal)
 {
-    (void)edge;
-    (void)kind;
+    (void)edge, (void)kind;
     (void)body;
     assert_true(bytes_eq_str(call->principal, "anonymous"));
     if (fake.propose_err == ERR_OK) {
@@ -228,8 +224,7 @@ struct token_cache *node_callers(const struct node_edge *edge)
 
 void node_callers_set(struct node_edge *edge, struct token_cache *callers)
 {
-    (void)edge;
-    (void)callers;
+    (void)edge, (void)callers;
 }
 
 bool node_is_young(const struct node *node)
