@@ -144,6 +144,8 @@ def set_up(world: World, directory: pathlib.Path, needs_upgrade: bool) -> None:
     if needs_upgrade:
         steps_cluster.upgrade(own_turn(world))
         world.succeed("members", "level", "--raise")
+        world.eventually(4, lambda: [f"{machine} still has the router of the release" for machine in world.members
+                                     if "router_replaced" not in machine.log()])
     for slot in range(len(world.members)):
         world.spawn("port scan", functools.partial(soak_link.keep_scanning, world, slot))
     world.spawn("status", functools.partial(soak_promises.keep_checking_causes, world))

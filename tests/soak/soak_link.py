@@ -59,7 +59,7 @@ class Capture:
             try:
                 frame = self.socket.recv(1 << 17)
             except BlockingIOError:
-                self.world.sleep(0.1)
+                self.world.sleep(0.5)
                 continue
             self.world.counts["frames captured"] += 1
             if CONTROL_TEXT.encode() in frame:
@@ -110,4 +110,4 @@ def keep_scanning(world: World, slot: int) -> None:
             ports = ports_to_scan(world, machine)
         ports |= private_ports(machine)
         for _ in range(10):
-            scan(world, machine, ports, 0.5)
+            scan(world, machine, ports, 1)

@@ -48,7 +48,7 @@ def check_data(world: World, environment: Environment) -> None:
 def keep_checking_databases(world: World) -> None:
     """Two servers on one volume corrupt it, although its rows may stay readable for a while. Each server has one checkpointer."""
     while True:
-        world.sleep(2)
+        world.sleep(4)
         for machine in world.members:
             servers = [process.pid for process in machine.processes() if process.command.startswith("postgres: checkpointer")]
             with contextlib.suppress(FileNotFoundError, ProcessLookupError):  # a server has just ended

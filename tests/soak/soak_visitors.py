@@ -12,7 +12,7 @@ from soak_world import MARKER, NETWORK_ERRORS, Environment, World, require
 
 PAGES = ("row", "message", "upload", "price")
 TIMEOUT_S = 8
-PAUSE_S = 0.4
+PAUSE_S = 0.6
 
 
 def connect(world: World, environment: Environment, machine: Machine) -> http.client.HTTPConnection:

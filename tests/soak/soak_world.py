@@ -151,8 +151,9 @@ class World:
             raise Failure("the run has ended")
 
     def join(self, threads: Sequence[threading.Thread]) -> None:
-        while any(thread.is_alive() for thread in threads):
-            self.sleep(0.1)
+        for thread in threads:
+            while thread.is_alive() and not self.has_ended.is_set():
+                thread.join(1)
         self.sleep(0)
 
     # ---- disturbances

@@ -11,7 +11,7 @@ import sys
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / "lib"))
 import released  # noqa: E402
 import rig  # noqa: E402
-from assertions import has  # noqa: E402
+from assertions import equal, has  # noqa: E402
 from machines import PROGRAM  # noqa: E402
 from production import Machine, Production, run_cases  # noqa: E402
 from rig import check, wait_until  # noqa: E402
@@ -46,6 +46,10 @@ def check_notes_of_feature_version_4() -> None:
 def services_keep_running_and_only_their_shims_stay_old() -> None:
     site.deploy("store")
     site.deploy("shop", scale=3, needs=["store"])
+    has_pool = VERSION == released.LATEST
+    if has_pool:  # its connection keeps the router of the last machine busy
+        site.deploy("pool", run="exec bash -c 'exec sleep infinity <>/dev/tcp/$STORE_HOST/$STORE_PORT'", listen="none", needs=["store"],
+                    place={"require": f"node={site.machines[-1].status()['node']['name']}"})
     before = instance_pids()
     site.operator.run("rm", BINARY)
     site.operator.write(BINARY, pathlib.Path(PROGRAM).read_bytes(), 0o755)
@@ -54,9 +58,9 @@ def services_keep_running_and_only_their_shims_stay_old() -> None:
     has(site.flotilla("cluster", "upgrade", "--dry-run"), "nothing was changed")
     check(site.leader().status()["level"]["newest"] == released.LEVELS[VERSION], "the dry run has upgraded a node")
     checks, _, output = site.flotilla("cluster", "upgrade", "--from", BINARY).partition("Uploading")
-    check("Upgrade notes" in checks or VERSION == released.LATEST, checks)
+    has(checks, "Upgrade notes")
     check("restart" not in output and instance_pids() == before, output)
-    for machine in site.machines:
+    for machine in site.machines[:-1] if has_pool else site.machines:
         def only_shims_are_old(machine: Machine = machine) -> bool:
             rows = processes(machine)
             return {name for name, age, _ in rows if age == "old"} <= {"flotilla-shim"} and ["flotilla-router", "new"] in [row[:2] for row in rows]
@@ -111,9 +115,14 @@ def cluster_up_still_replaces_the_alert_receiver() -> None:
 
 
 def the_feature_version_rises_without_a_restart() -> None:
+    def routers() -> list[str]:
+        return [age for name, age, _ in processes(site.machines[-1]) if name == "flotilla-router"]
+
+    equal(routers(), ["old"])
     before = instance_pids()
     site.flotilla("members", "level", "--raise")
     wait_until("all nodes have the version", lambda: all(machine.status()["level"]["level"] == released.NEWEST for machine in site.machines))
+    wait_until("the busy router, which has no backstop, is replaced", lambda: routers() == ["new"], 90, 0.5)
     for instance in site.leader().api("/v1/fleet/services/shop")["instances"]:
         has(site.flotilla("exec", instance["id"], "--", "sh", "-c", 'curl -sS "$STORE_URL/"'), "store-")
     check(instance_pids() == before, "an instance has restarted")

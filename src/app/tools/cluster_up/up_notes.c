@@ -47,6 +47,9 @@ static const struct note {
     const char *change;
     const char *step;
 } NOTES[] = {
+    {.heading = "From feature version 5 or lower", .level = LEVEL_FIFTH},
+    NOTE(SERVICES, "At feature version 6, a node with a tunnel or a firewall closes its relayed TCP connections once, to replace a router whose ICMP errors can expose service traffic", "Nothing. To choose the time, run `flotilla members level --keep`, and later `--raise`"),
+
     {.heading = "From feature version 4 or lower", .level = LEVEL_FOURTH},
     NOTE(SERVICES, "Services that ran as the node's user by mistake are [restarted in isolation](deployments.md#isolation), or listed as `services_not_isolated`", "Replace [exposed secrets](deployments.md#exposed-secrets). Only a service with `user: flotilla` can still read that user's files"),
     NOTE(SERVICES, "Service traffic stays unencrypted", "At feature version 5, run `flotilla cluster up --encrypt`"),

@@ -252,6 +252,14 @@ static bool needs_current_router(const struct supervisor_network *network)
     return network->has_perimeter;
 }
 
+/* True if the router ignores a protection that the plan has. A pool of database connections would
+ * keep such a router busy for good. */
+static bool is_router_unsafe(const struct supervisor_network *network)
+{
+    return netplan_has_backstop(buf_bytes(&network->plan)) &&
+           !shims_router_supports_backstop(network->supervisor->shims, network->router_pid);
+}
+
 /* An outdated router that serves all running instances stays while it relays connections. */
 static void replace_router_if_due(struct supervisor_network *network, clk_ns now)
 {
@@ -262,7 +270,7 @@ static void replace_router_if_due(struct supervisor_network *network, clk_ns now
         (void)replace_outdated_router(network);
     } else if (now >= network->replace_at) {
         network->replace_at = now + IDLE_EVERY;
-        if (!router_may_have_connections(buf_bytes(&network->plan))) {
+        if (is_router_unsafe(network) || !router_may_have_connections(buf_bytes(&network->plan))) {
             (void)replace_outdated_router(network);
         }
     }

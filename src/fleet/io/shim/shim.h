@@ -261,6 +261,8 @@ int shims_router_connect(struct shim_manager *shims, bool is_needed);
 /* True if the router `pid` runs another binary than this process, and the spawner can start a
  * router from this binary with the same privileges. */
 bool shims_router_can_be_upgraded(const struct shim_manager *shims, pid_t pid);
+/* See router_supports_backstop. */
+bool shims_router_supports_backstop(const struct shim_manager *shims, pid_t pid);
 
 /* Starts a shim for `spec`. Failures inside the shim, such as an unknown or forbidden user, are
  * reported later as SHIM_GIVEN_UP. Errors: ERR_EXISTS if the name is taken, ERR_NOT_FOUND if

@@ -200,6 +200,11 @@ bool shims_router_can_be_upgraded(const struct shim_manager *shims, pid_t pid)
            !router_runs_own_binary(shims->dir, pid);
 }
 
+bool shims_router_supports_backstop(const struct shim_manager *shims, pid_t pid)
+{
+    return router_supports_backstop(shims->dir, pid);
+}
+
 /* ---- dead shims ------------------------------------------------------------------------------ */
 
 static void mark_shim_lost(struct shim *shim)

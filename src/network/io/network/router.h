@@ -88,6 +88,8 @@ bool router_has_nft(void);
 void router_record_binary(int lock);
 /* True if the router `pid` of the shims' directory `home` runs the same binary as this process. */
 bool router_runs_own_binary(int home, pid_t pid);
+/* True if that router has the protections of ADR 0194, whichever binary it runs. */
+bool router_supports_backstop(int home, pid_t pid);
 /* False if no TCP connection is established at any port that the router of `plan` has. */
 bool router_may_have_connections(struct bytes plan);
 

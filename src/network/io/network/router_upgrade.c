@@ -13,6 +13,9 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+/* Routers from before feature version 6 write no word after their PID. */
+#define RECORD_START "%d backstop "
+
 enum {
     RECORD_BYTES = 64,
     SOCKET_LINE_MAX = 256
@@ -24,7 +27,7 @@ static void format_record(pid_t pid, char dest[RECORD_BYTES])
     struct stat binary = {0};
     (void)stat("/proc/self/exe", &binary);
     memset(dest, 0, RECORD_BYTES);
-    (void)snprintf(dest, RECORD_BYTES, "%d %jx %jx\n", (int)pid, (uintmax_t)binary.st_dev,
+    (void)snprintf(dest, RECORD_BYTES, RECORD_START "%jx %jx\n", (int)pid, (uintmax_t)binary.st_dev,
                    (uintmax_t)binary.st_ino);
 }
 
@@ -36,19 +39,31 @@ void router_record_binary(int lock)
     (void)written; /* without the record, each server replaces the router once */
 }
 
-bool router_runs_own_binary(int home, pid_t pid)
+static bool record_begins_with(int home, struct bytes expected)
 {
-    char expected[RECORD_BYTES];
     char found[RECORD_BYTES];
     const int lock = openat(home, ROUTER_LOCK_FILE, O_RDONLY | O_NOFOLLOW | O_CLOEXEC);
     if (lock < 0) {
         return false;
     }
-    format_record(pid, expected);
-    const bool is_own = read(lock, found, sizeof(found)) == RECORD_BYTES &&
-                        memcmp(found, expected, RECORD_BYTES) == 0;
+    const bool matches = read(lock, found, sizeof(found)) == RECORD_BYTES &&
+                         bytes_has_prefix(bytes_of(found, sizeof(found)), expected);
     (void)close(lock);
-    return is_own;
+    return matches;
+}
+
+bool router_runs_own_binary(int home, pid_t pid)
+{
+    char expected[RECORD_BYTES];
+    format_record(pid, expected);
+    return record_begins_with(home, bytes_of_str(expected));
+}
+
+bool router_supports_backstop(int home, pid_t pid)
+{
+    char expected[RECORD_BYTES];
+    (void)snprintf(expected, sizeof(expected), RECORD_START, (int)pid);
+    return record_begins_with(home, bytes_of_str(expected));
 }
 
 /* Returns the local end of an open connection, or zeros. `line` has the form
