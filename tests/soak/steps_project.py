@@ -53,14 +53,19 @@ def create_environment(turn: Turn) -> None:
     environment = turn.environment
     turn.world.site.point_domain(environment.host, *turn.world.members)
     write_checkout(turn.world, environment)
-    environment.payment_key = f"{MARKER}.{environment.name}.key"
+    environment.payment_key = f"{environment.name}.key"
     turn.run("queue", "add", f"{environment.project}_MAIL", f"{environment.project}.mail")
-    turn.run("secret", "set", *environment.flags, "payment-key", given=environment.payment_key)
+    turn.run("secret", "set", *environment.flags, "payment-key", given=f"{MARKER}.{environment.payment_key}")
     deploy(turn)
 
 
 def remove_environment(turn: Turn) -> None:
-    turn.run("remove", *turn.environment.flags, "--volumes", "--yes")
+    if turn.environment.name == "production":
+        turn.run("remove", "--project", turn.environment.project)
+        for volume in ("db-data", "uploads"):
+            turn.run("volume", "rm", f"{turn.environment.project}-{volume}", "--purge")
+    else:
+        turn.run("remove", *turn.environment.flags, "--volumes")
     turn.run("queue", "rm", f"{turn.environment.project}_MAIL", accept=succeeded_or_says("not found"))
 
 
@@ -123,8 +128,8 @@ def restart_database(turn: Turn) -> None:
 
 def new_secret(turn: Turn) -> None:
     environment = turn.environment
-    environment.payment_key = f"{MARKER}.{environment.name}.key{turn.step.number}"
-    turn.run("secret", "set", *environment.flags, "payment-key", given=environment.payment_key)
+    environment.payment_key = f"{environment.name}.key{turn.step.number}"
+    turn.run("secret", "set", *environment.flags, "payment-key", given=f"{MARKER}.{environment.payment_key}")
     wait_until_served(turn, "key", environment.payment_key)
 
 
