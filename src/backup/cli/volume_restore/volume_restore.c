@@ -176,7 +176,8 @@ static int describe_targets(const struct restore_plan *plan, bool is_offsite_com
         const char *name = json_object_iter_key(at);
         const json_t *part = json_object_get(json_object_iter_value(at), "part");
         if (part != NULL) {
-            offsite_print("The backup of volume %s is from %s%s.%s", name,
+            offsite_print("The backup %s volume %s is from %s%s.%s",
+                          plan->o->options->to != NULL ? "for" : "of", name,
                           offsite_format_age(plan->o, client_text(part, "time")),
                           offsite_consistency_warning(part),
                           plan->o->options->as == NULL ? " Later changes are lost." : "");
