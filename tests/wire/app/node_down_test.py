@@ -9,6 +9,7 @@ node_down_test.py FLOTILLA [CASE...]: prints TAP. Needs root. Standard library o
 
 import concurrent.futures
 import contextlib
+import datetime
 import json
 import pathlib
 import socket
@@ -229,9 +230,22 @@ def that_backup_restores_the_logs_of_the_lost_node() -> None:
         spare.power_off()
 
 
-def jobs_and_releases_work_right_after_a_follower_is_lost() -> None:
+def a_failed_order_is_repeated_when_the_node_returns() -> None:
+    def distant_retry() -> float:
+        """Returns the time of the next order, if the backoff leaves the machine time to boot."""
+        row = next(row for row in site.json("certificate", "ls") if row["name"] == STALE_DOMAIN)
+        due = datetime.datetime.fromisoformat(row["next_try"]).timestamp()
+        is_waiting = sum(machine.log().count(f"certificate_failed name={STALE_DOMAIN}") for machine in site.running()) >= row["failures"]
+        return due if is_waiting and due > time.time() + 60 else 0
+
+    due = wait("the next order is more than a minute away", distant_retry)
     site.machines[0].boot()
     site.wait_healthy()
+    wait("the host has a certificate", lambda: site.certificate_serial(STALE_DOMAIN))
+    check(time.time() < due, "the order has waited for its backoff")
+
+
+def jobs_and_releases_work_right_after_a_follower_is_lost() -> None:
     leader = site.leader()
     next(machine for machine in site.machines[1:3] if machine is not leader).power_off()
     wait("the leader misses the follower", lambda: any(row["state"] == "unseen" for row in leader.api("/v1/flotilla/members")["members"]))
@@ -247,7 +261,7 @@ CASES = [the_leader_loses_power_in_the_middle_of_its_work, an_alert_on_logs_reso
          a_release_that_logs_errors_is_rolled_back, services_scale_up_and_down, a_certificate_is_issued_and_renewed,
          a_failed_validation_names_the_unreachable_node, local_backups_are_complete, a_scheduled_job_keeps_running,
          an_interrupted_offsite_backup_is_reported_and_the_next_is_complete, that_backup_restores_the_logs_of_the_lost_node,
-         jobs_and_releases_work_right_after_a_follower_is_lost]
+         a_failed_order_is_repeated_when_the_node_returns, jobs_and_releases_work_right_after_a_follower_is_lost]
 
 if __name__ == "__main__":
     sys.exit(run_cases(site, CASES))

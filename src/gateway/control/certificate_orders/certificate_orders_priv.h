@@ -82,9 +82,11 @@ struct watched_host {
     char name[CERTIFICATE_NAME_MAX + 1];
     struct resolver_lookup lookup;
     bool is_resolving;
-    bool is_known;      /* a lookup has ended */
-    bool is_changed;    /* the addresses have changed since the last early order */
-    uint64_t addresses; /* hash of the last addresses that were found; 0 if there were none */
+    bool is_known; /* a lookup has ended */
+    /* Since the last early order, the addresses have changed or a node has returned. */
+    bool is_changed;
+    uint64_t addresses;       /* hash of the last addresses that were found; 0 if there were none */
+    uint32_t reachable_peers; /* at the last lookup */
     uint32_t early_orders;
     clk_ns ordered_at;
 };

@@ -1,5 +1,6 @@
 /* Watches the DNS records of hosts whose HTTP-01 validation has failed, and orders again when the
- * records change. The backoff alone would delay the certificate for hours (ADR 0180). */
+ * records change or a node returns. The backoff alone would delay the certificate for hours
+ * (ADR 0180). */
 #include "certificate_orders/certificate_orders_priv.h"
 
 #include "node/node_ext.h"
@@ -23,6 +24,15 @@ static uint64_t hash_addresses(uint64_t hash, const struct net_addr *addrs, size
     return hash;
 }
 
+static uint32_t count_reachable_peers(const struct node *node)
+{
+    uint32_t count = 0;
+    for (raft_node_id peer = 1; peer <= NODE_ID_MAX; peer++) {
+        count += node_peer_silence_ms(node, peer) < NODE_SILENT_MS;
+    }
+    return count;
+}
+
 static void on_host_resolved(struct resolver_lookup *lookup, enum err err,
                              const struct resolver_result *found)
 {
@@ -34,6 +44,9 @@ static void on_host_resolved(struct resolver_lookup *lookup, enum err err,
         host->is_changed = host->is_changed || (host->is_known && addresses != host->addresses);
         host->addresses = addresses;
     }
+    const uint32_t peers = count_reachable_peers(host->orders->controller.node);
+    host->is_changed = host->is_changed || (host->is_known && peers > host->reachable_peers);
+    host->reachable_peers = peers;
     host->is_known = true;
     if (host->is_changed) {
         orders_scan_soon(host->orders);
