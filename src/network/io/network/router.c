@@ -164,8 +164,8 @@ static void on_filter_message(struct router *router, struct router_fd_watch *wat
     (void)err_note_set(&router->filter.problem, ERR_DENIED, "%s", message + 1);
 }
 
-/* Makes the server repeat its plan, whose reply then waits for the silent filter process. The server
- * replaces a router whose reply stays late, and the filter process with it. */
+/* Makes the server repeat its plan, whose reply then waits for the silent filter process. The
+ * server replaces a router whose reply stays late, and the filter process with it. */
 static void check_filter_progress(struct router *router)
 {
     struct router_filter *filter = &router->filter;
