@@ -62,7 +62,8 @@ def back_up(turn: Turn) -> None:
 def check_sample(turn: Turn) -> None:
     """Reads one restore point of a database and one of uploads, and compares each with what had been acknowledged."""
     environment = turn.environment
-    for service, flags in {"db": ["--dump"], "uploads": []}.items():
+    for service in VOLUMES:
+        flags = ["--dump"] if service == "db" else []
         if not (backups := backups_of(turn, environment, service)):
             back_up(turn)
             backups = backups_of(turn, environment, service)
