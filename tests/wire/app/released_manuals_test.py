@@ -263,7 +263,8 @@ def the_routes_of_service_files_serve() -> None:
               for file in site.files["service"] for service in services_of(file) if "route" in service}
     check(len(routes) >= 15, f"found only {routes}")
     for part in map(json.loads, sorted(routes)):
-        keys = {"auth": dict.fromkeys(listed(part.get("auth")), KEY_POLICY), "routes": []}
+        # Only a file that names a secret is sent with the node key, which the removal of an earlier case's routes requires.
+        keys = {"auth": {part.get("auth", "unused"): KEY_POLICY}, "routes": []}
         site.apply(keys)
         site.cli("deploy", "-", given=json.dumps({"name": "stand-in", "run": RUN, "rollout": AT_ONCE, "stop": {"delay": "0s"}, **part}))
         site.apply(keys)  # the gateway then also has the route of the release

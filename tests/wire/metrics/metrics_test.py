@@ -21,7 +21,6 @@ from typing import Any, Callable, Iterator
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / "lib"))
 import npm_clients  # noqa: E402
-import released  # noqa: E402
 import rig  # noqa: E402
 from assertions import equal  # noqa: E402
 from protobuf_fields import field, varint  # noqa: E402
@@ -271,7 +270,7 @@ def otlp_ends_series_and_rejects_only_what_is_wrong() -> None:
     now = time.time_ns()
     partial = export(otlp_gauge("level", {"asInt": 5, "timeUnixNano": now - 10 ** 9}, {"asInt": 6, "timeUnixNano": 10 ** 9})).json()["partialSuccess"]
     check(partial["rejectedDataPoints"] == "1" and "too old" in partial["errorMessage"], partial)
-    becomes("level", [released.NEWEST])
+    becomes("level", [5])
     equal(export(otlp_gauge("level", {"flags": 1, "timeUnixNano": now})).json(), {})
     becomes("level", [])
     answer = export(gzip.compress(b" " * (17 << 20)), headers={"Content-Encoding": "gzip"})
