@@ -78,6 +78,16 @@ def processes_of(machine: Machine) -> dict[int, str]:
     return found
 
 
+def is_runc_in(pid: int, networks: set[str]) -> bool:
+    """Returns whether the process is a runc, and it or one of its ancestors is in one of the network namespaces."""
+    with contextlib.suppress(OSError):  # a process has ended, or there is no further ancestor
+        if pathlib.Path(f"/proc/{pid}/cmdline").read_bytes().partition(b"\0")[0].endswith(b"runc"):
+            while os.readlink(f"/proc/{pid}/ns/net") not in networks:
+                pid = int(pathlib.Path(f"/proc/{pid}/stat").read_text().rpartition(") ")[2].split()[1])
+            return True
+    return False
+
+
 def send(pid: int, number: int) -> bool:
     with contextlib.suppress(ProcessLookupError):
         os.kill(pid, number)
@@ -188,9 +198,11 @@ class Run:
 
     def kill_runc(self, name: str) -> None:
         """runc runs only while a container starts, so the service is restarted until a runc is caught."""
+        networks = {os.readlink(f"/proc/{machine.holder.pid}/ns/net") for machine in self.cluster.all}
+        older = set(os.listdir("/proc"))  # reading all processes of a busy computer takes longer than runc runs
+
         def kill_one() -> bool:
-            return any(send(pid, signal.SIGKILL) for machine in self.cluster.all for pid, command in processes_of(machine).items()
-                       if command.partition(" ")[0].endswith("runc"))
+            return any(is_runc_in(int(pid), networks) and send(int(pid), signal.SIGKILL) for pid in set(os.listdir("/proc")) - older)
 
         def catch() -> bool:
             restart = self.cluster.all[0].spawn(PROGRAM, "restart", name)
