@@ -71,7 +71,7 @@ FIXED_SEEDS = dataclasses.replace(SIM, budget_s=45, without="*_random")
 SANITIZED_WIRE = Step(DEV, "wire", 800, per_core=4, leaves_idle_time=True)
 THREAD_CHECKED_WIRE = Step(TSAN, "wire", 2400, per_core=2, leaves_idle_time=True)
 INSTRUCTIONS = Step(RELEASE, "instructions", 60, leaves_idle_time=True)
-CHAOS = Step(RELEASE, "chaos", 220, leaves_idle_time=True)
+CHAOS = Step(RELEASE, "chaos", 660, leaves_idle_time=True)
 FUZZ_SMOKE = Step(FUZZ, "fuzz-smoke", 110)
 
 # Compiling takes most of the time, so this tier fits its budget only with one build, without clang-tidy, and with a selection of

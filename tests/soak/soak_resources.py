@@ -20,7 +20,7 @@ INVENTORY = r"""ip -brief link show type veth | grep -v ^eth
 find /sys/fs/cgroup -type d -path '*flotilla.services*/*'
 find /var/lib/flotilla-services/volumes -mindepth 2 -maxdepth 2
 find /var/lib/flotilla /var/lib/flotilla-services /run -maxdepth 4 -regextype egrep \
-    -regex '.*/[^/]*(shop|worker|prices|uploads|report|db|probe)[0-9]*-[0-9]+[^/]*'
+    -regex '.*[/.-](shop|worker|prices|uploads|report|db|probe)[0-9]*-[0-9]+([.-][^/]*)?'
 find /var/tmp -mindepth 1 -maxdepth 1
 grep /var/lib/flotilla /proc/1/mounts
 """
