@@ -18,7 +18,6 @@ enum {
     STATE_LISTEN = 0x0a, /* TCP_LISTEN of the kernel */
     STATE_BOUND = 0x07,  /* TCP_CLOSE, as a UDP socket without a peer is */
     GONE_TRIES_MAX = 100,
-    OWN_GONE_TRIES_MAX = 600, /* a busy kernel can take several seconds */
     GONE_PAUSE_NS = 20 * 1000 * 1000
 };
 
@@ -28,7 +27,6 @@ struct port_search {
     uid_t user;
     uint64_t inode;    /* of the first socket that listens there; 0: none */
     bool has_stranger; /* one is neither the user's nor root's */
-    bool has_own;      /* one is the user's */
 };
 
 static void search_socket_table(const char *table, struct port_search *search)
@@ -52,7 +50,6 @@ static void search_socket_table(const char *table, struct port_search *search)
         if (got == 4 && local == search->port && (!search->udp || state == STATE_BOUND)) {
             search->inode = search->inode != 0 ? search->inode : inode;
             search->has_stranger |= user != 0 && user != search->user;
-            search->has_own |= user == search->user;
         }
     }
     (void)fclose(file);
@@ -154,13 +151,8 @@ static enum err probe_port(const struct net_addr *addr, bool udp, struct err_not
     unsigned port = net_addr_port(addr);
     struct ports_holder holder = {.pid = 0};
     enum err err = try_port(*addr, udp, note);
-    struct port_search search = {.port = (uint16_t)port, .udp = udp, .user = geteuid()};
-    if (err == ERR_IN_USE) {
-        search_sockets(&search);
-    }
-    const int tries = search.has_own ? OWN_GONE_TRIES_MAX : GONE_TRIES_MAX;
     /* A killed process's ring lets go of its sockets only after the process is gone. */
-    for (int i = 0; i < tries && err == ERR_IN_USE; i++) {
+    for (int i = 0; i < GONE_TRIES_MAX && err == ERR_IN_USE; i++) {
         if (holder_of((uint16_t)port, udp, &holder)) {
             break;
         }

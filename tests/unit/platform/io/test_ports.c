@@ -3,11 +3,8 @@
 
 #include "ports/ports.h"
 
-#include <poll.h>
 #include <stdio.h>
 #include <string.h>
-#include <sys/socket.h>
-#include <sys/wait.h>
 #include <unistd.h>
 
 static int listen_somewhere(struct net_addr *ret_addr)
@@ -50,40 +47,11 @@ static void a_port_that_was_closed_is_free(void **state)
     assert_false(ports_find_holder(net_addr_port(&addr), &holder));
 }
 
-/* A socket that waits in a message has no process, like one that a killed server's ring holds. */
-static void an_own_port_without_a_process_is_awaited(void **state)
-{
-    (void)state;
-    struct net_addr addr;
-    struct err_note note = {{0}};
-    int pair[2];
-    const int fd = listen_somewhere(&addr);
-    _Alignas(struct cmsghdr) char control[CMSG_SPACE(sizeof(fd))] = {0};
-    struct msghdr message = {.msg_control = control, .msg_controllen = sizeof(control)};
-    struct cmsghdr *header = message.msg_control;
-    header->cmsg_len = CMSG_LEN(sizeof(fd));
-    header->cmsg_level = SOL_SOCKET;
-    header->cmsg_type = SCM_RIGHTS;
-    memcpy(CMSG_DATA(header), &fd, sizeof(fd));
-    assert_int_equal(socketpair(AF_UNIX, SOCK_DGRAM, 0, pair), 0);
-    assert_int_equal(sendmsg(pair[0], &message, 0), 0);
-    assert_int_equal(close(fd), 0);
-    const pid_t child = fork();
-    if (child == 0) {
-        _exit(poll(NULL, 0, 6000));
-    }
-    assert_int_equal(close(pair[0]), 0);
-    assert_int_equal(close(pair[1]), 0);
-    assert_int_equal(ports_probe(&addr, &note), ERR_OK);
-    assert_int_equal(waitpid(child, NULL, 0), child);
-}
-
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(a_port_in_use_is_named_with_its_holder),
         cmocka_unit_test(a_port_that_was_closed_is_free),
-        cmocka_unit_test(an_own_port_without_a_process_is_awaited),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
