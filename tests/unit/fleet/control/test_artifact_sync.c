@@ -12,6 +12,7 @@
 
 #include <fcntl.h>
 #include <openssl/sha.h>
+#include <semaphore.h>
 #include <stdio.h>
 #include <sys/mman.h>
 #include <sys/stat.h>
@@ -135,6 +136,7 @@ static struct {
     struct artifact_sync_replicated_put put;
     struct bytes left;
     enum err err;
+    sem_t done; /* not signal_done, which a request for the same artifact may call first */
 } sending;
 
 static void write_upload_pieces(struct artifact_sync_replicated_put *put)
@@ -152,9 +154,10 @@ static void write_upload_pieces(struct artifact_sync_replicated_put *put)
 
 static void on_upload_done(struct artifact_sync_replicated_put *put, enum err err, const char *text)
 {
+    (void)put;
     (void)text;
     sending.err = err;
-    signal_done(put);
+    CHECK(sem_post(&sending.done) == 0);
 }
 
 static void start_upload(void *self)
@@ -174,8 +177,10 @@ static enum err upload_sample(size_t size)
 {
     for (int tries = 0; tries == 0 || (sending.err == ERR_NO_LEADER && tries < 5); tries++) {
         sending.left = bytes_of(sample.bytes, size);
+        assert_int_equal(sem_init(&sending.done, 0, 0), 0);
         test_on_edge(cluster.nodes[0], start_upload, parts[0]);
-        wait_done();
+        assert_int_equal(sem_wait(&sending.done), 0);
+        assert_int_equal(sem_destroy(&sending.done), 0);
     }
     return sending.err;
 }
