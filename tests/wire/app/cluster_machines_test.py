@@ -48,6 +48,18 @@ def a_single_node_moves_to_the_network_in_which_its_cluster_grows() -> None:
     has_only(m(1), m(2), m(3))
 
 
+def the_firewall_check_leaves_the_ports_of_a_stopped_node_free() -> None:
+    recorder = "/usr/local/bin/systemd-socket-activate"
+    m(3).write(recorder, '#!/bin/sh\necho "$2" >>/root/listeners\nexec /usr/bin/systemd-socket-activate "$@"\n', 0o755)
+    m(3).run("systemctl", "stop", "flotilla")
+    output = site.flotilla("cluster", "up", *FROM, expected=None)
+    m(3).run("systemctl", "start", "flotilla")
+    site.wait_healthy()
+    listeners = m(3).sh(f"rm {recorder}; cat /root/listeners").split()
+    check(listeners == [f"{m(3).private}:29999"], listeners)
+    check("cannot connect" not in output or "root@m3: the node is not running" in output, output)  # the kernel's tunnel outlives the node
+
+
 def a_second_run_keeps_what_other_commands_have_set() -> None:
     def settings() -> list[str]:
         return [site.flotilla("receivers", "ls", "--json"), site.flotilla("gateway"), m(2).run("cat", "/etc/flotilla/flotilla.yaml")]
@@ -112,7 +124,8 @@ def the_cluster_survives_another_failure() -> None:
 
 
 if __name__ == "__main__":
-    sys.exit(run_cases(site, [a_single_node_moves_to_the_network_in_which_its_cluster_grows, a_second_run_keeps_what_other_commands_have_set,
+    sys.exit(run_cases(site, [a_single_node_moves_to_the_network_in_which_its_cluster_grows, the_firewall_check_leaves_the_ports_of_a_stopped_node_free,
+                              a_second_run_keeps_what_other_commands_have_set,
                               a_running_machine_is_replaced_with_its_volume, a_dead_voter_is_not_counted_and_guards_the_quorum_and_its_volume,
                               a_machine_that_was_removed_while_dead_can_be_added_again, a_machine_that_has_never_run_a_service_is_removed,
                               the_cluster_survives_another_failure]))

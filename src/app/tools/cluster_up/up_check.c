@@ -297,12 +297,36 @@ static void send_args(struct up_machine *machine, const json_t *args)
     mem_free(argv);
 }
 
+/* Whether the settings of the machine's node have this port. No temporary listener takes such a
+ * port, because a node that is restarting would then fail to start. */
+static bool is_port_of_node(const struct up_machine *machine, const char *key)
+{
+    if (strcmp(key, "peer_port") == 0) {
+        return has_fixed_address(machine) && !up_has(machine->node, "peer_host", "");
+    }
+    if (strcmp(key, "http_tls_port") == 0) {
+        return up_is_true(machine->node, "has_http_tls");
+    }
+    return strcmp(key, "last_service_port") != 0 && up_is_true(machine->node, "public");
+}
+
+/* A port that the node has not opened says nothing about firewalls. */
+static bool is_closed_by_node(struct up *up, struct up_machine *machine, const char *key)
+{
+    return is_port_of_node(machine, key) &&
+           up_try(up, machine, SSH_ARGS("port_user", port_of(up, machine, key)), UP_NO_INPUT) &&
+           machine->output[0] == '\0';
+}
+
 static int listen_for_machines(struct up *up, struct up_machine *machine)
 {
     json_t *args = up_own(up, json_pack("[ss]", "listen", reply_of(up, machine)));
     JSON_IN_FOREACH (host, peer_candidates(up, machine)) {
-        add_addresses(up, args, machine, json_string_value(host), CLUSTER_PORTS,
-                      COUNT_OF(CLUSTER_PORTS));
+        for (size_t i = 0; i < COUNT_OF(CLUSTER_PORTS); i++) {
+            if (!is_port_of_node(machine, CLUSTER_PORTS[i])) {
+                add_addresses(up, args, machine, json_string_value(host), &CLUSTER_PORTS[i], 1);
+            }
+        }
     }
     send_args(machine, args);
     return up_finish(up, machine, "open ports for the firewall check");
@@ -313,7 +337,9 @@ static int listen_for_user(struct up *up, struct up_machine *machine)
 {
     json_t *args = up_own(up, json_pack("[ss]", "listen", reply_of(up, machine)));
     for (size_t i = 0; i < COUNT_OF(PUBLIC_PORTS); i++) {
-        (void)json_array_append_new(args, json_string(port_of(up, machine, PUBLIC_PORTS[i])));
+        if (!is_port_of_node(machine, PUBLIC_PORTS[i])) {
+            (void)json_array_append_new(args, json_string(port_of(up, machine, PUBLIC_PORTS[i])));
+        }
     }
     send_args(machine, args);
     return up_finish(up, machine, "open ports for the firewall check");
@@ -326,7 +352,8 @@ static bool reaches(struct up *up, const json_t *probes, const struct up_machine
     const char *result =
         up_first(probes, up_host_port(up, host, client_number(target->node, port_key)));
     return strcmp(result, up_format(up, "open %s", reply_of(up, target))) == 0 ||
-           (target->status != NULL && result[0] != '\0' && strstr(result, up->run_id) == NULL);
+           ((target->status != NULL || is_port_of_node(target, port_key)) && result[0] != '\0' &&
+            strstr(result, up->run_id) == NULL);
 }
 
 /* Returns the machines that cannot connect to the port of `target` at `host`, or "". */
@@ -374,7 +401,7 @@ static void check_cluster_ports(struct up *up, const json_t *probes, struct up_m
     for (size_t i = 0; i < COUNT_OF(CLUSTER_PORTS); i++) {
         const char *blocked =
             blocked_machines(up, probes, target, target->peer_host, CLUSTER_PORTS[i]);
-        if (blocked[0] != '\0') {
+        if (blocked[0] != '\0' && !is_closed_by_node(up, target, CLUSTER_PORTS[i])) {
             const char *ports = up_format(up, "%s,%s-%s", port_of(up, target, "peer_port"),
                                           port_of(up, target, "first_service_port"),
                                           port_of(up, target, "last_service_port"));
@@ -391,7 +418,8 @@ static void check_public_ports(struct up *up, const json_t *probes, struct up_ma
 {
     const char *ports = "";
     for (size_t i = 0; i < COUNT_OF(PUBLIC_PORTS); i++) {
-        if (!reaches(up, probes, target, up_public_host(target), PUBLIC_PORTS[i])) {
+        if (!reaches(up, probes, target, up_public_host(target), PUBLIC_PORTS[i]) &&
+            !is_closed_by_node(up, target, PUBLIC_PORTS[i])) {
             ports = up_list_add(up, ports, port_of(up, target, PUBLIC_PORTS[i]));
         }
     }
@@ -467,6 +495,15 @@ static int check_firewalls(struct up *up)
         CLIENT_TRY(up_do(up, machine, "close ports", SSH_ARGS("stop_listening"), UP_NO_INPUT));
         check_cluster_ports(up, probes, machine);
         check_public_ports(up, own_probes, machine);
+    }
+    UP_MACHINES_FOREACH(machine, up)
+    {
+        if (up->failed_checks > 0 && !up_was_removed(up, machine) &&
+            is_closed_by_node(up, machine, "peer_port")) {
+            UP_FAIL_CHECK(up, machine,
+                          "the node is not running, so its tunnel may be down: run systemctl start "
+                          "flotilla there before you change a firewall");
+        }
     }
     return CLIENT_OK;
 }
