@@ -14,6 +14,7 @@ import shutil
 import struct
 import subprocess
 import sys
+import time
 from typing import Any
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / "lib"))
@@ -65,11 +66,11 @@ def node_key() -> dict[str, str]:
     return {"X-Flotilla-Key": (node(1).directory / "fleet.key").read_text().split()[0]}
 
 
-def through_tunnel(kind: str, args: list[str], data: bytes = b"") -> bytes:
-    """Sends `data` to node 2, and returns all that it responds with."""
+def through_tunnel(kind: str, args: list[str], data: bytes = b"", number: int = 2) -> bytes:
+    """Sends `data` to a node, and returns all that it responds with."""
     key = node_key()
-    opened = rig.ask(node(1).http, "POST", f"/v1/fleet/tunnels/2/{kind}", "".join(f"{arg}\0" for arg in args), key)
-    target = f"/v1/fleet/tunnels/2/{opened.json()['tunnel']}"
+    opened = rig.ask(node(1).http, "POST", f"/v1/fleet/tunnels/{number}/{kind}", "".join(f"{arg}\0" for arg in args), key)
+    target = f"/v1/fleet/tunnels/{number}/{opened.json()['tunnel']}"
     if data:
         rig.ask(node(1).http, "PUT", target, data, key)
         rig.ask(node(1).http, "PUT", f"{target}?offset={len(data)}", b"", key)
@@ -181,6 +182,30 @@ def another_node_gets_the_copy_while_the_first_is_down() -> None:
     wait_until("the backup is recorded", lambda: backup_of("rows")["node_id"] == 3)
 
 
+def a_restarted_leader_gives_the_node_of_a_backup_time_to_respond() -> None:
+    def record(asked: FleetNode) -> Any:
+        response = rig.ask(asked.http, "GET", "/v1/flotilla/offsite")
+        return response.json() if response.status == 200 else {}
+
+    node(2).start()
+    fleet.wait_settled()
+    with contextlib.ExitStack() as stack:
+        for one in fleet.nodes:  # The backup waits for this lock. A node creates the file for its first command.
+            through_tunnel("backup-command", ["unschedule", "", "--"], number=one.number)
+            fcntl.flock(stack.enter_context(open(one.directory / "offsite.token")), fcntl.LOCK_EX)
+        flotilla("backups", "schedule", "--cron", "@monthly")
+        runner = wait_until("the backup begins", lambda: record(node(1)).get("node_id"), 120)
+        others = [one for one in fleet.nodes if one.number != runner]
+        fleet.kill_all()
+    began = time.monotonic()
+    for one in others:
+        one.start()
+    leader = wait_until("a leader", lambda: next((one for one in others if one.leads()), None), 120)
+    time.sleep(3)  # The scheduler decides once per second.
+    status = wait_until("the status", lambda: record(leader), 60)
+    check("unreachable" not in status["error"] or time.monotonic() > began + 60, status)
+
+
 if __name__ == "__main__":
     if not shutil.which("restic"):
         sys.exit(rig.skip_all("needs restic"))
@@ -196,5 +221,6 @@ if __name__ == "__main__":
             a_question_reaches_the_terminal,
             the_copies_outlast_the_schedule,
             another_node_gets_the_copy_while_the_first_is_down,
+            a_restarted_leader_gives_the_node_of_a_backup_time_to_respond,
         ])
     sys.exit(failed)

@@ -13,6 +13,7 @@
 #include "cron/cron.h"
 #include "level/level_upgrade.h"
 #include "log/log.h"
+#include "loop/loop_delay.h"
 #include "mem/mem.h"
 #include "node/node_ext.h"
 #include "problem_monitor/problem_monitor.h"
@@ -51,6 +52,7 @@ struct backup_scheduler {
     struct backup_log_archive_server logs;
     struct backup_sessions sessions;
     struct backup_drill drill;
+    clk_ns leads_since; /* on the suspicion clock; 0 if this node is not the leader */
     clk_ns survey_due;
     uint32_t unprotected_hash; /* see struct backup_volume_survey */
     clk_ns first_copy_due;     /* 0 if no volume is waiting for an extra backup */
@@ -291,6 +293,14 @@ static enum err record_manual_backup(struct backup_scheduler *s, struct backup_t
                : record_backup_end(s, view, "");
 }
 
+/* A new leader may have been down or partitioned itself, so earlier silence proves nothing. */
+static bool is_runner_lost(const struct backup_scheduler *s, raft_node_id runner)
+{
+    return s->leads_since != 0 &&
+           loop_suspicion_now(s->controller.loop) > s->leads_since + CLK_MS(RUNNER_LOST_MS) &&
+           node_peer_suspicion_ms(s->controller.edge, runner) > RUNNER_LOST_MS;
+}
+
 static enum err claim_or_supervise_backup(void *context, struct table_txn *txn)
 {
     struct backup_scheduler *s = context;
@@ -312,7 +322,7 @@ static enum err claim_or_supervise_backup(void *context, struct table_txn *txn)
     if (view.configured_ms == 0 || !node_is_leader(node) || node_level(node) < LEVEL_FOURTH) {
         return ERR_OK;
     }
-    if (runner != 0 && node_peer_silence_ms(node, runner) > RUNNER_LOST_MS) {
+    if (runner != 0 && is_runner_lost(s, runner)) {
         return record_backup_end(s, &view, "the node that was taking the backup is unreachable");
     }
     if (view.record.configured_ms == 0) {
@@ -342,6 +352,11 @@ static void on_tick(struct loop_timer *timer)
     struct backup_scheduler *s = CONTAINER_OF(timer, struct backup_scheduler, timer);
     const struct node_call call = {.principal = BYTES_LITERAL("system:backup")};
     loop_timer_after(s->controller.loop, &s->timer, TICK, on_tick);
+    if (!node_is_leader(s->controller.node)) {
+        s->leads_since = 0;
+    } else if (s->leads_since == 0) {
+        s->leads_since = loop_suspicion_now(s->controller.loop);
+    }
     buf_init(&s->command, COMMAND_MAX);
     if (!s->controller.is_proposing &&
         node_peek(s->controller.edge, 0, claim_or_supervise_backup, s) == ERR_OK &&
