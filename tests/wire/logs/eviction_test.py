@@ -98,16 +98,18 @@ def a_node_with_a_full_disk_has_another_node_store_its_logs() -> None:
         cluster.wait_settled()
         full, second, _ = cluster.nodes
         wait_until("a push", lambda: push_loki(full, "early", ["stored here"]) == 204, rig.START_LIMIT_S)
-        disks[0].leave(60)
-        wait_until("the node has deleted its logs", lambda: "logs_crowded" in full.log() and metric_sum(full.http, "flotilla_logs_disk_bytes") == 0)
+        for disk in disks:
+            disk.leave(60)
+        wait_until("a push fails if all disks are full", lambda: push_loki(full, "late", ["late"]) in (503, 507), 60)
+        wait_until("the newest logs stay", lambda: texts_of(full, "early") == {"stored here"})
+        for disk in disks[1:]:
+            disk.set()
         wait_until("a large push", lambda: push_loki(full, "large", random_texts()) == 204, 60)
         wait_until("a push", lambda: push_loki(full, "payments", ["charged"]) == 204, 60)
         for node in (full, second):
             wait_until("the line", lambda node=node: texts_of(node, "payments") == {"charged"})
-        check(metric_sum(full.http, "flotilla_logs_disk_bytes") == 0, "the full node stores nothing")
-        for disk in disks:
-            disk.leave(60)
-        wait_until("a push fails if all disks are full", lambda: push_loki(full, "payments", ["late"]) in (503, 507))
+        check(0 < metric_sum(full.http, "flotilla_logs_disk_bytes") < 700_000, "the full node keeps its logs, and stores no more")
+        check(not warns_of_eviction(full, '{service_name="early"}') and "metrics_evicted" not in full.log(), "data was evicted")
 
 
 CASES = [a_flood_evicts_only_its_own_logs_on_every_node, a_node_with_a_full_disk_has_another_node_store_its_logs]

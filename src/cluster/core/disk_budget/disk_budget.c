@@ -79,6 +79,12 @@ uint64_t budget_limit_for_logs(uint64_t unused_bytes, uint64_t total_bytes, uint
                                 least);
 }
 
+uint64_t budget_kept_for_logs(uint64_t reserve_bytes)
+{
+    return min_free_bytes(BUDGET_LOGS, reserve_bytes) -
+           min_free_bytes(BUDGET_RELEASES, reserve_bytes);
+}
+
 uint64_t budget_inode_reserve(uint64_t inodes)
 {
     const uint64_t part = inodes / INODES_RESERVED_PART;

@@ -8,5 +8,8 @@
  * leave space for taking, verifying and restoring backups, but give up at most half of what they
  * could store beyond 1 GiB. */
 uint64_t budget_limit_for_logs(uint64_t unused_bytes, uint64_t total_bytes, uint64_t reserve_bytes);
+/* Returns how much logs and metrics keep even if their limit is lower, because the newest entries
+ * explain a full disk. Unless the limit is 0, storing this much takes no space from other uses. */
+uint64_t budget_kept_for_logs(uint64_t reserve_bytes);
 
 #endif

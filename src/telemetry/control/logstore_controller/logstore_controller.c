@@ -8,6 +8,7 @@
 #include "disk_budget/inode_budget.h"
 #include "disk_budget/log_budget.h"
 #include "level/level.h"
+#include "logstore/logstore_disk.h"
 #include "logstore_controller/logstore_controller_evictions.h"
 #include "logstore_controller/logstore_controller_priv.h"
 #include "mem/mem.h"
@@ -287,20 +288,6 @@ static void update_store_peers(struct logstore_controller *logs, const struct no
     }
 }
 
-/* Returns the disk space for both stores together, of which they have `used` bytes. */
-static uint64_t total_disk_limit(const struct logstore_controller *logs,
-                                 const struct node_status *status, const struct statvfs *fs,
-                                 uint64_t used)
-{
-    const uint64_t limit = logs->cfg.disk_bytes > 0 ? logs->cfg.disk_bytes : UINT64_MAX;
-    if (fs == NULL) {
-        return limit;
-    }
-    const uint64_t all = used + ((uint64_t)fs->f_bavail * fs->f_frsize);
-    return min_u64(limit, budget_limit_for_logs(all, (uint64_t)fs->f_blocks * fs->f_frsize,
-                                                status->room.reserve_bytes));
-}
-
 /* The share of metrics does not depend on the volume of logs. Logs get what metrics do not use. */
 static void update_store_disk_limits(struct logstore_controller *logs,
                                      const struct node_status *status)
@@ -312,7 +299,15 @@ static void update_store_disk_limits(struct logstore_controller *logs,
     /* Try the logs directory first, because it may be on a separate file system. */
     const bool is_known = statvfs(logs->log_store.path, &fs) == 0 ||
                           statvfs(node_config(logs->controller.node)->data_dir, &fs) == 0;
-    const uint64_t total = total_disk_limit(logs, status, is_known ? &fs : NULL, used);
+    const uint64_t reserve = status->room.reserve_bytes;
+    const uint64_t budget =
+        is_known ? budget_limit_for_logs(used + ((uint64_t)fs.f_bavail * fs.f_frsize),
+                                         (uint64_t)fs.f_blocks * fs.f_frsize, reserve)
+                 : UINT64_MAX;
+    const uint64_t total = min_u64(logs->cfg.disk_bytes > 0 ? logs->cfg.disk_bytes : UINT64_MAX,
+                                   max_u64(budget, budget_kept_for_logs(reserve)));
+    logstore_set_disk_full(logs->log_store.store, budget == 0);
+    logstore_set_disk_full(metric_store, budget == 0);
     logstore_set_free_inodes(logs->log_store.store, fs.f_favail, budget_inode_reserve(fs.f_files));
     logstore_set_free_inodes(metric_store, fs.f_favail, budget_inode_reserve(fs.f_files));
     logs->metric_limit = logs->cfg.metric_disk_bytes > 0 ? min_u64(logs->cfg.metric_disk_bytes,

@@ -244,6 +244,12 @@ void logstore_set_disk_limit(struct logstore *store, uint64_t bytes)
     logstore_wake(store);
 }
 
+void logstore_set_disk_full(struct logstore *store, bool is_full)
+{
+    store->is_disk_full = is_full;
+    logstore_wake(store);
+}
+
 void logstore_set_free_inodes(struct logstore *store, uint64_t free_inodes, uint64_t reserve)
 {
     const uint64_t least = budget_min_free_inodes(BUDGET_LOGS, reserve);

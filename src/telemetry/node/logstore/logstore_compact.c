@@ -371,7 +371,8 @@ void compaction_advance(struct logstore *store, bool is_round)
 {
     struct compaction_state *state = &store->compaction;
     const bool is_running = state->task.kind != UNIT_TASK_NONE;
-    if (is_running && (store->is_stopping || store->used - store->segment_bytes >= store->limit)) {
+    if (is_running && (store->is_stopping || store->is_disk_full ||
+                       store->used - store->segment_bytes >= store->limit)) {
         progress_cancel(&state->task.job.progress);
     }
     if (!is_round && !state->is_due) {

@@ -307,7 +307,8 @@ static bool is_short_of_space(const struct logstore *store)
 /* True if deleting single senders cannot help: there are too many files, or no space at all. */
 static bool must_evict_whole_files(const struct logstore *store)
 {
-    return store->held > store->files_max || (store->limit == 0 && is_short_of_space(store));
+    return store->held > store->files_max ||
+           (logstore_has_no_space(store) && is_short_of_space(store));
 }
 
 bool eviction_remove_oldest_file(struct logstore *store, size_t *from)

@@ -64,7 +64,7 @@ void eviction_free_block_space(struct logstore *store)
     }
     store->open.is_ending = true;
     size_t from = 0;
-    if (store->limit > 0) {
+    if (!logstore_has_no_space(store)) {
         (void)eviction_seal_segments(store);
     } else { /* There is no space to seal anything. */
         (void)eviction_remove_oldest_file(store, &from);

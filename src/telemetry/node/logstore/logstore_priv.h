@@ -40,7 +40,7 @@
 #define LOGSTORE_LOGSTORE_PRIV_H
 
 #include "deletion/deletion.h"
-#include "logstore/logstore.h"
+#include "logstore/logstore_disk.h"
 #include "map/map.h"
 #include "rnd/rnd.h"
 #include "segment/segment.h"
@@ -420,6 +420,7 @@ struct logstore {
     uint64_t largest_evicted;
     size_t files_max; /* limit for `held` */
     bool lacks_inodes;
+    bool is_disk_full;
     struct list to_evaluate; /* units to evaluate, because they may need an action */
     struct list to_send;
 
@@ -508,6 +509,8 @@ void log_files_raise_eviction_floor(struct logstore *store, uint64_t number, uin
 /* Returns ERR_OK if the store may write now, ERR_FULL if disk space is expected to be freed soon,
  * or else the error that prevents writing. */
 enum err logstore_check_writable(const struct logstore *store);
+/* True if there is no space even to seal or rewrite a file. */
+bool logstore_has_no_space(const struct logstore *store);
 void log_files_run_eviction_and_placement(struct logstore *store);
 
 /* ---- logstore_files.c ------------------------------------------------------------------------ */

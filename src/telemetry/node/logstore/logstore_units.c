@@ -258,11 +258,16 @@ static void reset_eviction_floor_if_space(struct logstore *store)
 {
     /* Resetting the floor lets other nodes send evicted units back. Do so only with enough free
      * space that the units are not evicted again immediately. */
-    if (store->used + store->largest_evicted < store->limit / 2 &&
+    if (!store->is_disk_full && store->used + store->largest_evicted < store->limit / 2 &&
         store->held < store->files_max / 2) {
         store->view.self.floor = 0;
         store->largest_evicted = 0;
     }
+}
+
+bool logstore_has_no_space(const struct logstore *store)
+{
+    return store->is_disk_full || store->limit == 0;
 }
 
 enum err logstore_check_writable(const struct logstore *store)
@@ -270,7 +275,7 @@ enum err logstore_check_writable(const struct logstore *store)
     if (store->is_stopping) {
         return ERR_STOPPING;
     }
-    if (store->refuses == ERR_OK && store->lacks_inodes) {
+    if (store->refuses == ERR_OK && (store->lacks_inodes || logstore_has_no_space(store))) {
         return ERR_NO_SPACE;
     }
     if (store->refuses != ERR_OK || store->used < store->limit) {
@@ -278,7 +283,7 @@ enum err logstore_check_writable(const struct logstore *store)
     }
     bool is_made = store->task.kind != UNIT_TASK_NONE || !list_empty(&store->tasks) ||
                    store->leaving > 0 || (store->cfg.holds_metrics && store->segment_bytes > 0);
-    return is_made && store->limit > 0 ? ERR_FULL : ERR_NO_SPACE;
+    return is_made ? ERR_FULL : ERR_NO_SPACE;
 }
 
 /* ---- evaluating units ------------------------------------------------------------------------ */
