@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Queries of logs, metrics and traces after an operator has deleted corrupt files. Output is TAP.
+"""Queries of logs, metrics and traces after an operator has deleted files. Output is TAP.
 
 usage: deleted_files_test.py FLOTILLA
 """
@@ -15,7 +15,7 @@ import rig  # noqa: E402
 from rig import check, wait_until  # noqa: E402
 
 PROGRAM = pathlib.Path(sys.argv[1]).resolve()
-WARNING = "a corrupt file was deleted from node"
+WARNING = "a file is missing or corrupt on node"
 TRACE = "ab" * 16
 STORES = ("logs", "logs/metrics")
 
@@ -74,6 +74,8 @@ def queries_warn_until_a_replica_repairs_the_loss() -> None:
         node.stop()
         for path in files(other, "*.seg"):  # It may have been the first follower.
             path.unlink()
+        for path in files(other, "files") + files(node, "files"):  # The node has written on since its follower stopped.
+            path.unlink()
         other.start()
         parts = corrupt_and_delete_files(node)
         wait_for_warnings(other, queries)
@@ -91,5 +93,44 @@ def queries_warn_until_a_replica_repairs_the_loss() -> None:
             wait_until(f"no warning in {query}", lambda query=query: WARNING not in response_to(node, query))
 
 
+def queries_warn_after_intact_files_were_deleted() -> None:
+    with rig.Cluster(PROGRAM, 1) as cluster:
+        (node,) = cluster.nodes
+        wait_until("the feature version", lambda: node.wait_status()["level"]["level"] >= 6)
+        queries = push_everything(node)
+        wait_until("both stores list their files", lambda: len(files(node, "files")) == len(STORES))
+        node.stop()
+        for path in files(node, "*-*"):
+            path.unlink()
+        node.start()
+        node.wait_status()
+        wait_for_warnings(node, queries)
+
+
+def a_shorter_replica_does_not_repair_a_corrupt_header() -> None:
+    with rig.Cluster(PROGRAM, 3) as cluster:
+        node, *others = cluster.nodes
+        wait_until("the feature version", lambda: node.wait_status()["level"]["level"] >= 6)
+        wait_until("a follower", lambda: node.wait_status()["logs"]["follower"])
+        push_everything(node)
+        query = push_everything(node)[0]
+        wait_until("the replica", lambda: node.wait_status()["logs"]["alone_bytes"] == 0 and (node.directory / "logs/files").exists())
+        for other in others:
+            other.kill()
+            (other.directory / "logs/files").unlink(missing_ok=True)
+        replicas = {path: path.read_bytes() for other in others for path in other.directory.glob("logs/*.seg")}
+        node.stop()
+        for path, data in replicas.items():
+            if b"precious" in data:
+                path.write_bytes(data[:data.rindex(b"precious")])
+                (node.directory / "logs" / path.name).unlink(missing_ok=True)
+                (node.directory / "logs" / path.name).with_suffix(".part").write_bytes(b"garbage" * 100)
+        for one in cluster.nodes:
+            one.start()
+        node.wait_status()
+        wait_for_warnings(node, [query])
+
+
 if __name__ == "__main__":
-    sys.exit(rig.run_cases([queries_warn_until_a_replica_repairs_the_loss]))
+    sys.exit(rig.run_cases([queries_warn_until_a_replica_repairs_the_loss, queries_warn_after_intact_files_were_deleted,
+                            a_shorter_replica_does_not_repair_a_corrupt_header]))

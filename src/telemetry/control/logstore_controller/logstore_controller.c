@@ -429,6 +429,10 @@ static void on_periodic_update(struct loop_timer *timer)
     logstore_allow_forwarding(logs->log_store.store,
                               node_level(logs->controller.node) >= LEVEL_FOURTH);
     logstore_allow_forwarding(logs->metric_store.store, true);
+    if (node_level(logs->controller.node) >= LEVEL_SIXTH) {
+        logstore_keep_file_list(logs->log_store.store);
+        logstore_keep_file_list(logs->metric_store.store);
+    }
     update_metric_store(logs);
     update_store_deletions(logs);
     broadcast_evictions(logs);

@@ -126,8 +126,8 @@ static void warn_about_deleted_files(struct search_coordinator_state *run, enum 
     text_utc((uint64_t)lost.oldest / CLK_MS(1), from);
     text_utc((uint64_t)lost.newest / CLK_MS(1), to);
     (void)snprintf(add_result_warning(run), WARNING_BYTES_MAX,
-                   "a corrupt file was deleted from node %s, and no replica was found: data from "
-                   "%s to %s may be missing",
+                   "a file is missing or corrupt on node %s, and no complete replica was found: "
+                   "data from %s to %s may be missing",
                    search_get_node_name(edge, node).text,
                    lost.oldest > 0 ? from : "an unknown time", to);
     if (run->must_be_complete) {

@@ -184,6 +184,7 @@ void logstore_free(struct logstore *store)
     disk_close(store->task.file);
     buf_done(&store->task.deletions);
     buf_done(&store->task.losses);
+    buf_done(&store->task.file_list);
     mem_free(store->losses.files);
     buf_done(&store->seal_memory);
     buf_done(&store->purging.list);

@@ -530,6 +530,7 @@ static enum err save_evictions_in_place_of_log_file(struct log_file_task *task)
 
 static enum err remove_all_forms_of_log_file(struct log_file_task *task)
 {
+    TRY(file_list_save(task));
     if (task->evictions != NULL && evictions_save(task, NULL) != ERR_OK) {
         TRY(save_evictions_in_place_of_log_file(task));
     }
@@ -549,6 +550,8 @@ static enum err dispatch_task(struct log_file_task *task)
         return migration_create_marker(task);
     case UNIT_TASK_SAVE_LOSSES:
         return losses_save(task);
+    case UNIT_TASK_SAVE_FILE_LIST:
+        return file_list_save(task);
     case UNIT_TASK_SEAL:
         return seal_segment_into_part(task);
     case UNIT_TASK_INSTALL:

@@ -10,7 +10,7 @@
  *   logstore_compact.c merging the blocks of the metric store
  *   logstore_migrate.c moving samples from the log store to the metric store
  *   logstore_senders.c blocking work on senders: measuring a part, and the list of evictions
- *   logstore_losses.c  the list of corrupt files, and the data that their deletion has lost
+ *   logstore_losses.c  the lists of intact and corrupt files, and the data of missing ones
  *   logstore_put.c     the open segment, and the puts that wait for it
  *   logstore_forward.c puts that another node stores, because this node has no disk space
  *   logstore_peers.c   inventories and heartbeats; the status of each member
@@ -90,6 +90,7 @@ enum log_file_task_kind {
     UNIT_TASK_CREATE_DIR,
     UNIT_TASK_MARK_MIGRATED,
     UNIT_TASK_SAVE_LOSSES,
+    UNIT_TASK_SAVE_FILE_LIST,
     UNIT_TASK_SEAL,
     UNIT_TASK_INSTALL, /* verifies and installs a part received from another node */
     UNIT_TASK_CHECK,
@@ -176,7 +177,8 @@ struct log_file_task {
     struct log_file_content_summary info; /* the file's state before the job; the job updates it */
     struct buf deletions; /* for UNIT_TASK_PURGE: a copy of the list, and its generation */
     uint32_t generation;
-    struct buf losses; /* the content that UNIT_TASK_SAVE_LOSSES writes */
+    struct buf losses;    /* the content that UNIT_TASK_SAVE_LOSSES writes */
+    struct buf file_list; /* likewise for UNIT_TASK_SAVE_FILE_LIST, and maybe UNIT_TASK_REMOVE */
     /* UNIT_TASK_MEASURE returns `shares`. UNIT_TASK_EVICT gets a copy, in which the senders to be
      * evicted have 0 bytes, and updates `evictions`, a copy of the store's list. */
     struct part_disk_usage_by_sender shares;
@@ -349,6 +351,14 @@ struct loss_state {
     clk_ns save_at;
 };
 
+/* The stored list of intact files. */
+struct file_list_state {
+    bool is_kept;
+    bool is_outdated;
+    bool names_removed_file; /* UNIT_TASK_REMOVE must first replace the list */
+    clk_ns save_at;
+};
+
 struct merge_source {
     struct log_file_id key;
     uint32_t covers;
@@ -441,6 +451,7 @@ struct logstore {
     struct purge_state purging;
     struct eviction_state eviction;
     struct loss_state losses;
+    struct file_list_state file_list;
     struct compaction_state compaction;
     struct migration_state migration;
 
@@ -602,7 +613,7 @@ void migration_strip_next_part(struct logstore *store);
 void migration_finish_strip(struct logstore *store, const struct log_file_task *task);
 
 /* ---- logstore_losses.c ----------------------------------------------------------------------- */
-/* Reads the stored list. Call it after the units are loaded. */
+/* Reads the stored lists. Call it after the units are loaded. */
 void losses_load(struct logstore *store);
 /* Updates the list after the unit's local copy has changed from `was`. */
 void losses_track_local_file(struct logstore *store, const struct stored_log_file *unit,
@@ -613,6 +624,11 @@ void losses_track_replica(struct logstore *store, struct log_file_id key,
 void losses_expire(struct logstore *store);
 void losses_encode(const struct loss_state *losses, struct buf *ret_content);
 ERR_CHECKED enum err losses_save(struct log_file_task *task);
+bool file_list_is_due(const struct logstore *store);
+/* Fills in `task->file_list` if the task must save the list. */
+void file_list_begin_task(struct logstore *store, struct log_file_task *task);
+void file_list_fail_task(struct logstore *store, const struct log_file_task *task);
+ERR_CHECKED enum err file_list_save(struct log_file_task *task);
 
 /* ---- logstore_senders.c ---------------------------------------------------------------------- */
 /* Returns the share of the sender `id`, or NULL. */

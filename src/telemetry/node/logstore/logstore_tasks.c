@@ -105,7 +105,12 @@ static void on_task_done(struct job *job)
     struct log_file_task *task = CONTAINER_OF(job, struct log_file_task, job);
     struct logstore *store = task->store;
     struct stored_log_file *unit = task->unit;
-    if (task->kind == UNIT_TASK_MARK_MIGRATED) {
+    if (task->err != ERR_OK) {
+        file_list_fail_task(store, task);
+    }
+    if (task->kind == UNIT_TASK_SAVE_FILE_LIST) { /* A long list is saved less often. */
+        store->file_list.save_at = store->now + LOGSTORE_PAUSE + CLK_MS(store->held);
+    } else if (task->kind == UNIT_TASK_MARK_MIGRATED) {
         store->migration.is_marked = task->err == ERR_OK;
         store->migration.mark_at = store->now + LOGSTORE_RETRY;
     } else if (task->kind == UNIT_TASK_SAVE_LOSSES) {
@@ -152,6 +157,7 @@ static void start_task(struct logstore *store, struct stored_log_file *unit,
     struct log_file_task *task = &store->task;
     buf_done(&task->deletions);
     buf_done(&task->losses);
+    buf_done(&task->file_list);
     mem_free(task->shares.list);
     mem_free(task->evictions);
     *task = (struct log_file_task){
@@ -181,7 +187,9 @@ static void start_task(struct logstore *store, struct stored_log_file *unit,
         task->evictions = mem_alloc(sizeof(*task->evictions));
         *task->evictions = store->eviction.list;
     }
+    file_list_begin_task(store, task);
     if (store->env.run(store->env.self, &task->job) != ERR_OK) {
+        file_list_fail_task(store, task);
         task->kind = UNIT_TASK_NONE; /* A later call of logstore_run_pending_work retries. */
         task->file = NULL;
     } else if (kind == UNIT_TASK_SAVE_LOSSES) {
@@ -216,6 +224,9 @@ void log_file_tasks_start_next(struct logstore *store)
 {
     if (store->task.kind == UNIT_TASK_NONE && store->now >= store->sealed_at + SEAL_MEMORY_KEPT) {
         buf_done(&store->seal_memory);
+    }
+    if (store->task.kind == UNIT_TASK_NONE && file_list_is_due(store)) {
+        start_task(store, NULL, UNIT_TASK_SAVE_FILE_LIST);
     }
     if (store->task.kind != UNIT_TASK_NONE || store->is_stopping) {
         return;

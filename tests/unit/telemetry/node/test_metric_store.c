@@ -1,7 +1,7 @@
 /* One node's metric store and log store on disks in memory: sealing, merging, eviction, retention
  * and migration. The simulator (tests/sim/logs) covers replication. */
 #include "log/log.h"
-#include "logstore/logstore.h"
+#include "logstore/logstore_disk.h"
 #include "mem/mem.h"
 #include "mem_disk.h"
 #include "segment/segment.h"
@@ -406,6 +406,28 @@ static void an_eviction_from_a_full_disk_is_remembered(void **state)
     assert_int_equal(logstore_evictions(rig.metrics.store)->senders[0].until, rig.last_time);
 }
 
+static void files_that_the_store_has_deleted_are_not_missed_after_a_crash(void **state)
+{
+    (void)state;
+    struct logstore_time_range lost;
+    struct err_note note;
+    for (int jobs = 0; jobs < 12; jobs++) {
+        mem_disk_space(rig.metrics.disk, UINT64_MAX);
+        logstore_keep_file_list(rig.metrics.store);
+        put_many(&rig.metrics, 10);
+        pass_seconds(6);
+        if (jobs % 2 == 1) {
+            mem_disk_space(rig.metrics.disk, mem_disk_used(rig.metrics.disk));
+        }
+        rig.jobs_left = jobs / 2;
+        logstore_set_disk_limit(rig.metrics.store, 0);
+        settle();
+        assert_int_equal(disk_sync_dir(mem_disk_base(rig.metrics.disk), &note), ERR_OK);
+        restart();
+        assert_int_equal(logstore_lost_ranges(rig.metrics.store, &lost, 1), 0);
+    }
+}
+
 static void a_burst_of_unsealed_samples_evicts_nothing(void **state)
 {
     (void)state;
@@ -567,6 +589,7 @@ int main(void)
         CASE(a_missing_block_is_listed_only_for_its_own_times),
         CASE(the_oldest_samples_are_evicted_and_remembered),
         CASE(an_eviction_from_a_full_disk_is_remembered),
+        CASE(files_that_the_store_has_deleted_are_not_missed_after_a_crash),
         CASE(a_burst_of_unsealed_samples_evicts_nothing),
         CASE(samples_expire_only_by_a_confirmed_clock),
         CASE(a_deleted_corrupt_block_is_reported_until_it_would_have_expired),
