@@ -22,7 +22,6 @@ import crashes  # noqa: E402
 import rig  # noqa: E402
 from fleet_rig import Fleet, FleetNode  # noqa: E402
 from rig import check, wait_until  # noqa: E402
-from wall_clock import crc32c  # noqa: E402
 
 PROGRAM = str(pathlib.Path(sys.argv[1]).resolve())
 fleet: Fleet = Fleet(PROGRAM, 3, lambda number: {"secret_file": fleet.root / "secret"})
@@ -137,15 +136,6 @@ def a_second_backup_does_not_disturb_the_creation_of_a_repository() -> None:
     check(status_of("serve") == 0 and not keys.exists(), "the key of an interrupted creation stays")
 
 
-def a_restore_waits_for_another_restore_of_its_volume() -> None:
-    with contextlib.ExitStack() as stack:
-        for one in fleet.nodes:
-            if (path := one.directory / "offsite.token").exists():
-                fcntl.lockf(stack.enter_context(open(path, "r+")), fcntl.LOCK_EX, 1, crc32c(b"rows"))
-        output = flotilla("backups", "restore", "rows", "--wait", "1s", code=1)
-    check("another restore is in progress" in output and "Stopping" not in output, output)
-
-
 def an_inconsistent_backup_is_a_problem() -> None:
     key = node_key()
     stored = rig.ask(node(1).http, "PUT", "/v1/flotilla/offsite/backup/rows", json.dumps({**backup_of("rows"), "consistent": False}), key)
@@ -216,7 +206,6 @@ if __name__ == "__main__":
             the_schedule_copies_a_volume_to_the_next_node,
             a_node_accepts_no_file_name_and_no_other_command,
             a_second_backup_does_not_disturb_the_creation_of_a_repository,
-            a_restore_waits_for_another_restore_of_its_volume,
             an_inconsistent_backup_is_a_problem,
             a_question_reaches_the_terminal,
             the_copies_outlast_the_schedule,

@@ -107,6 +107,7 @@ def a_killed_restore_is_run_again_and_starts_the_service() -> None:
     run_in(site, "/restoring-db", "test -s $VOLUME_ROWS/rows")
     file = site.api("/v1/fleet/services/restoring-db/releases/1")["file"]
     check(not file.get("offer") and not file.get("needs") and file["withhold_registration"], file)
+    expect(site.flotilla(f"backups restore --key {KEY} shop/db --wait 1s", 1), "another restore is in progress")
     site.sh("kill -9 $(cat pid) && flotilla remove /restoring-db")
     restore_in_background(site, "shop/db")
     run_in(site, "/restoring-db", "test -s $VOLUME_ROWS/rows")

@@ -7,7 +7,6 @@
 
 #include "cli_common/cli_project.h"
 #include "cluster_cli/cluster_cli.h"
-#include "crc/crc32c.h"
 #include "fleet_cli/cli_volume.h"
 #include "json_in/json_member.h"
 #include "loop/loop.h"
@@ -15,8 +14,6 @@
 #include "tunnel_client/tunnel_client.h"
 #include "volume_restore/volume_restore_priv.h"
 
-#include <errno.h>
-#include <fcntl.h>
 #include <unistd.h>
 
 /* A service that no node has taken for this long is reported. */
@@ -321,53 +318,9 @@ static void print_next_steps(const struct restore_plan *plan)
     }
 }
 
-static int lock_volume(struct offsite_command_context *o, int file, const char *volume)
-{
-    const clk_ns deadline = loop_clock() + CLK_S(min_u64(o->options->wait_s, UINT32_MAX));
-    const struct flock byte = {
-        .l_type = F_WRLCK, .l_start = crc32c(0, volume, strlen(volume)), .l_len = 1};
-    for (bool is_first = true; fcntl(file, F_OFD_SETLK, &byte) != 0; is_first = false) {
-        if (errno != EAGAIN || loop_clock() >= deadline) {
-            return client_fail(o->client, CLIENT_FAILED,
-                               "nothing was changed, because volume %s is locked: %s", volume,
-                               errno == EAGAIN ? "another restore is in progress"
-                                               : strerrordesc_np(errno));
-        }
-        if (is_first) {
-            offsite_print("Waiting for the restore of volume %s that is in progress", volume);
-        }
-        cli_pause_ms(OFFSITE_POLL_MS);
-    }
-    return CLIENT_OK;
-}
-
-/* A restore continues on its node when its caller is killed, and a second one would remove the
- * service that loads its dump. Each volume therefore has one byte of the node's lock file, which
- * stays locked until this process exits. Such locks do not conflict with the flock of backups. */
-static int wait_for_other_restores(const struct restore_plan *plan)
-{
-    const char *path = client_text(plan->o->node, "lock_file");
-    if (path[0] == '\0') {
-        return CLIENT_OK; /* the command runs on the caller's machine */
-    }
-    const int file = open(path, O_RDWR | O_CLOEXEC);
-    if (file < 0) {
-        return client_fail(plan->o->client, CLIENT_FAILED, "cannot open %s: %s", path,
-                           strerrordesc_np(errno));
-    }
-    OFFSITE_FOREACH_KEY (at, plan->targets) {
-        CLIENT_TRY(lock_volume(plan->o, file, json_object_iter_key(at)));
-    }
-    return CLIENT_OK;
-}
-
-static int run_plan(const struct restore_plan *plan, bool is_offsite_command)
+static int replace_volumes(const struct restore_plan *plan)
 {
     struct offsite_command_context *o = plan->o;
-    CLIENT_TRY(o->options->node != NULL ? require_live_node(o, o->options->node) : CLIENT_OK);
-    CLIENT_TRY(describe_targets(plan, is_offsite_command));
-    CLIENT_TRY(confirm_plan(plan, is_offsite_command));
-    CLIENT_TRY(wait_for_other_restores(plan));
     CLIENT_TRY(json_object_size(plan->lost) > 0 ? check_node_removal_is_safe(plan) : CLIENT_OK);
     if (json_object_size(plan->services) > 0) {
         offsite_print("Stopping the services. If this command is interrupted, run it again.");
@@ -380,6 +333,15 @@ static int run_plan(const struct restore_plan *plan, bool is_offsite_command)
     CLIENT_TRY(switch_and_start(plan, offsite_stage_volumes(o, plan->targets)));
     print_next_steps(plan);
     return CLIENT_OK;
+}
+
+static int run_plan(const struct restore_plan *plan, bool is_offsite_command)
+{
+    struct offsite_command_context *o = plan->o;
+    CLIENT_TRY(o->options->node != NULL ? require_live_node(o, o->options->node) : CLIENT_OK);
+    CLIENT_TRY(describe_targets(plan, is_offsite_command));
+    CLIENT_TRY(confirm_plan(plan, is_offsite_command));
+    return restore_run_locked(plan, replace_volumes);
 }
 
 int volume_restore_released_command(struct offsite_command_context *o)
@@ -476,6 +438,12 @@ static int add_kept_target(struct restore_plan *plan, const json_t *kept)
     return CLIENT_OK;
 }
 
+static int switch_to_kept_data(const struct restore_plan *plan)
+{
+    CLIENT_TRY(offsite_post_action_to_services(plan->o, plan->services, "stop?paused"));
+    return switch_and_start(plan, offsite_quiesce_volumes(plan->o, plan->targets));
+}
+
 static int undo_restore(struct offsite_command_context *o)
 {
     struct restore_plan plan;
@@ -489,8 +457,7 @@ static int undo_restore(struct offsite_command_context *o)
     }
     CLIENT_TRY(restore_check_replica_nodes(&plan));
     CLIENT_TRY(cli_confirm(o->work, "Stop the services, and bring this data back?"));
-    CLIENT_TRY(offsite_post_action_to_services(o, plan.services, "stop?paused"));
-    return switch_and_start(&plan, offsite_quiesce_volumes(o, plan.targets));
+    return restore_run_locked(&plan, switch_to_kept_data);
 }
 
 int volume_restore_undo(const struct cli_work *work)

@@ -9,6 +9,7 @@
 #include "backup_scheduler/backup_sessions_priv.h"
 #include "backup_scheduler/backup_temp.h"
 #include "backup_scheduler/backup_volumes_priv.h"
+#include "backup_scheduler/restore_locks.h"
 #include "clk/clk_now.h"
 #include "cron/cron.h"
 #include "level/level_upgrade.h"
@@ -52,6 +53,7 @@ struct backup_scheduler {
     struct backup_log_archive_server logs;
     struct backup_sessions sessions;
     struct backup_drill drill;
+    struct restore_locks locks;
     clk_ns leads_since; /* on the suspicion clock; 0 if this node is not the leader */
     clk_ns survey_due;
     uint32_t unprotected_hash; /* see struct backup_volume_survey */
@@ -430,6 +432,8 @@ static void open_scheduler(struct controller *controller)
     problem_source_register(controller->node, &s->problems);
     backup_logs_init(&s->logs, controller, finish_shutdown_if_idle);
     tunnel_handler_add(s->cfg.tunnels, &s->logs.handler);
+    restore_locks_init(&s->locks);
+    tunnel_handler_add(s->cfg.tunnels, &s->locks.handler);
     s->drill = (struct backup_drill){
         .controller = controller, .cfg = &s->cfg, .on_idle = finish_shutdown_if_idle};
     backup_sessions_open(&s->sessions, controller, &s->cfg, finish_shutdown_if_idle);
@@ -443,6 +447,7 @@ static void close_scheduler(struct controller *controller)
     loop_timer_cancel(controller->loop, &s->timer);
     problem_source_remove(controller->node, &s->problems);
     tunnel_handler_remove(s->cfg.tunnels, &s->logs.handler);
+    tunnel_handler_remove(s->cfg.tunnels, &s->locks.handler);
     backup_sessions_close(&s->sessions);
     backup_drill_cancel(&s->drill);
     if (s->phase == BACKUP_RUNNING) {

@@ -193,6 +193,14 @@ static bool guard_tunnel_target(const struct web_ask *request, struct bytes kind
             return true;
         }
     }
+    if (bytes_eq_str(kind, "restore-lock")) { /* A zero byte ends the name of each volume. */
+        bool is_denied = false;
+        for (size_t at = 0, len = 0; at < argument.len && !is_denied; at += len + 1) {
+            len = bytes_find(bytes_from(argument, at), 0);
+            is_denied = api_fleet_guard_volume(request, bytes_of(argument.data + at, len));
+        }
+        return is_denied;
+    }
     if (!bytes_eq_str(kind, "volume")) {
         return web_is_confined_to_projects(request) &&
                web_refuse_access(request, ACCESS_FLEET, ACCESS_WRITE, BYTES_LITERAL(""));
