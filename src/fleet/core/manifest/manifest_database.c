@@ -155,6 +155,20 @@ static bool dumps_server(const struct manifest *m, uint32_t index)
            memmem(m->backup.dump.data, m->backup.dump.len, "sqlite", strlen("sqlite")) == NULL;
 }
 
+/* True for /var/lib/NAME and below, /NAME and .../NAME/data, where NAME is that of the image. */
+static bool is_state_path_of_image(const struct manifest *m, struct bytes path)
+{
+    const struct bytes name = base_name(m->image);
+    for (struct bytes rest = path; name.len > 0 && rest.len > 0;) {
+        const struct bytes parent = bytes_of(path.data, path.len - rest.len);
+        if (bytes_eq(take_field(&rest, "/"), name)) {
+            return bytes_eq_str(parent, "/var/lib/") || bytes_eq_str(rest, "data") ||
+                   (parent.len == 1 && rest.len == 0);
+        }
+    }
+    return false;
+}
+
 /* Compares the entry `i` of a's volumes with the entry `k` of b's, which name the same volume. */
 static bool open_same_database(const struct manifest *a, uint32_t i, const struct manifest *b,
                                uint32_t k)
@@ -170,9 +184,9 @@ static bool open_same_database(const struct manifest *a, uint32_t i, const struc
     }
     const bool is_same = is_same_program(a, b);
     const bool is_shared_in_file = a->volume_group.given || b->volume_group.given;
-    bool found =
-        dumps_server(a, i) && dumps_server(b, k) &&
-        (!is_shared_in_file || (is_same && bytes_eq(x.path, y.path) && has_same_variables(a, b)));
+    const bool is_copy = is_same && bytes_eq(x.path, y.path) && has_same_variables(a, b);
+    bool found = (dumps_server(a, i) && dumps_server(b, k) && (!is_shared_in_file || is_copy)) ||
+                 (is_copy && !is_shared_in_file && is_state_path_of_image(a, x.path));
     for (const struct database_engine *e = ENGINES; e < ENGINES + COUNT_OF(ENGINES); e++) {
         /* Servers may share a volume for other files, such as dumps or sockets. */
         const bool is_data_path = is_listed(e->paths, x.path) && is_listed(e->paths, y.path);

@@ -4,6 +4,7 @@
 
 #define POSTGRES "image=postgres:16;volumes=v:/var/lib/postgresql/data;"
 #define REDIS    "image=redis;volumes=v:/data;"
+#define UNKNOWN  "image=couchdb:3;volumes=v:/opt/couchdb/data;"
 #define DUMPS    "volumes=v;backup.dump=dump;backup.restore=load;"
 #define ONE_FILE "volume_group.volumes=v;"
 #define DATABASE "run=exec postgres;volumes=v;rollout.watch=0;"
@@ -37,6 +38,11 @@ static void only_servers_of_the_same_files_are_rivals(void **state)
         {true, POSTGRES "image=own:1", POSTGRES "image=own:2"},
         {true, REDIS, REDIS "run=exec docker-entrypoint.sh redis-server -"},
         {true, DUMPS "run=a", DUMPS "run=b"},
+        {true, UNKNOWN, UNKNOWN},
+        {true, UNKNOWN "volumes=v:/var/lib/couchdb", UNKNOWN "volumes=v:/var/lib/couchdb"},
+        {false, UNKNOWN ONE_FILE, UNKNOWN ONE_FILE},
+        {false, UNKNOWN, UNKNOWN "container.args=backup"},
+        {false, UNKNOWN "volumes=v:/couchdb/uploads", UNKNOWN "volumes=v:/couchdb/uploads"},
         {true, DATABASE, DATABASE},
         {true, DATABASE, DATABASE "run=set -e\n  postgres"},
         {true, POSTGRES ONE_FILE, POSTGRES ONE_FILE "container.args=-N,200"},
