@@ -18,7 +18,7 @@ SINGLE_PROCESSES = ("flotilla-spawne", "flotilla-spare", "flotilla-router", "flo
 # Prints what a machine has for services. After the removal of all services, it prints nothing.
 INVENTORY = r"""ip -brief link show type veth | grep -v ^eth
 find /sys/fs/cgroup -type d -path '*flotilla.services*/*'
-find /var/lib/flotilla-services/volumes -mindepth 2 -maxdepth 2
+find /var/lib/flotilla-services -mindepth 3 -maxdepth 3 -path '/var/lib/flotilla-services/volumes/*'
 find /var/lib/flotilla /var/lib/flotilla-services /run -maxdepth 4 -regextype egrep \
     -regex '.*[/.-](shop|worker|prices|uploads|report|db|probe)[0-9]*-[0-9]+([.-][^/]*)?'
 find /var/tmp -mindepth 1 -maxdepth 1
