@@ -113,7 +113,7 @@ export const cause = {
   'The metric store reports: {0:term}.': '指标存储报告：{0}。',
   'Files that are not repaired yet: {0}.': '尚未修复的文件：{0}。',
   'The node is fetching lost entries from the other nodes.': '该节点正在从其他节点获取丢失的日志。',
-  'Log storage is full, and {0:text} uses the most of it. Its {1:term} are kept for only {2:term}.': '日志存储已满，{0} 占用最多，其 {1} 只保留 {2}。',
+  'Log storage is full, so the {0:term} of {1:text} are kept for only {2:term}.': '日志存储已满，{1} 的 {0} 只保留 {2}。',
   'Dropped entries: {0}. Dropped batches: {1}. Last sender: {2:text}. Last reason: {3:reason}':
     '丢弃的条目：{0}。丢弃的批次：{1}。最近的发送方：{2}。最近的原因：{3}',
   'Metrics have filled their {0:text} of disk space, and are kept for only {1:term}.': '指标已占满 {0} 的磁盘空间，只保留 {1}。',
@@ -193,7 +193,7 @@ export const step = {
   'Check the disk of that machine.': '检查该机器的磁盘。',
   'Check the disk of that machine, and see docs/guides/recovery.md.': '检查该机器的磁盘，并参阅 docs/guides/recovery.md。',
   'Keep the other nodes running until the repair ends.': '修复完成前，请保持其他节点运行。',
-  'Reduce what {0:text} sends, or raise "logs-disk".': '减少 {0} 的上报量，或调高 logs-disk。',
+  'Free disk space, raise "logs-disk", or send less from {0:text}.': '释放磁盘空间、调高 logs-disk，或减少 {0} 的上报量。',
   'Correct the sender. The problem clears 5 minutes after the last loss.': '修正发送方。连续 5 分钟不再丢弃后，此问题会自动消除。',
   'Raise "metrics-disk" or "logs-disk", store fewer series, or lower "metrics-retention".':
     '调高 metrics-disk 或 logs-disk、减少序列数量，或调低 metrics-retention。',

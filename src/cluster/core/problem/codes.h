@@ -125,9 +125,8 @@
       "Keep the other nodes running until the repair ends.")                                       \
     X(PROBLEM_LOGS_EVICTED, "logs_evicted", SERVICE, WARNING, 0, AFTER_DISK,                       \
       "Recent {part} of {subject} are being deleted",                                              \
-      "Log storage is full, and {subject} uses the most of it. Its {part} are kept for only "      \
-      "{kept_ms}.",                                                                                \
-      "Reduce what {subject} sends, or raise \"logs-disk\".")                                      \
+      "Log storage is full, so the {part} of {subject} are kept for only {kept_ms}.",              \
+      "Free disk space, raise \"logs-disk\", or send less from {subject}.")                        \
     X(PROBLEM_TELEMETRY_DROPPED, "telemetry_dropped", SERVICE, WARNING, 0, IS_LOCAL,               \
       "Some {part} of {subject} are being dropped",                                                \
       "Dropped entries: {entries}. Dropped batches: {batches}. Last sender: {sender}. "            \
