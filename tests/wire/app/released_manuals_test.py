@@ -257,14 +257,20 @@ def service_files_are_accepted() -> None:
     check_each("service", 70, check_service_file)
 
 
+def root_removes_and_restores_the_last_route_with_a_secret() -> None:
+    site.apply({"routes": [{"match": "/", "to": "app", "request": {"set": {"X-Key": "secret:stand-in"}}}],
+                "services": {"app": {"upstreams": f"127.0.0.1:{site.origin.port}"}}})
+    site.apply({"routes": []})
+    site.cli("gateway", "rollback")
+
+
 def the_routes_of_service_files_serve() -> None:
     """Each distinct route is deployed as a release of one stand-in service."""
     routes = {json.dumps({key: service[key] for key in ("route", "auth", "gateway") if key in service})
               for file in site.files["service"] for service in services_of(file) if "route" in service}
     check(len(routes) >= 15, f"found only {routes}")
     for part in map(json.loads, sorted(routes)):
-        # Only a file that names a secret is sent with the node key, which the removal of an earlier case's routes requires.
-        keys = {"auth": {part.get("auth", "unused"): KEY_POLICY}, "routes": []}
+        keys = {"auth": {part["auth"]: KEY_POLICY} if "auth" in part else {}, "routes": []}
         site.apply(keys)
         site.cli("deploy", "-", given=json.dumps({"name": "stand-in", "run": RUN, "rollout": AT_ONCE, "stop": {"delay": "0s"}, **part}))
         site.apply(keys)  # the gateway then also has the route of the release
@@ -290,7 +296,7 @@ def rule_files_are_imported() -> None:
 
 
 CASES = [gateway_files_are_accepted_and_their_routes_serve, service_files_are_accepted, the_routes_of_service_files_serve,
-         server_files_are_accepted, rule_files_are_imported]
+         root_removes_and_restores_the_last_route_with_a_secret, server_files_are_accepted, rule_files_are_imported]
 
 
 def main() -> int:

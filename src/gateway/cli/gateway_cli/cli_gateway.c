@@ -154,8 +154,8 @@ static int send_file(const struct cli_work *work, char *target, bool is_dry_run,
     buf_init(&file, FILE_BYTES_MAX);
     (void)snprintf(word, sizeof(word), "%s%s", input ? "" : "@", gateway_options(work)->file);
     int code = cli_read_value(work, word, &file);
-    if (file.len > 0 && memmem(file.data, file.len, "secret:", strlen("secret:")) != NULL) {
-        client_find_key(&work->client);
+    if (code == CLIENT_OK) {
+        client_find_key(&work->client); /* the file or the stored routes may refer to a secret */
     }
     if (code == CLIENT_OK && !is_dry_run) {
         code = cli_confirm_gateway_deletions(work, buf_bytes(&file), &seen);

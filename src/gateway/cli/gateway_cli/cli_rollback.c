@@ -136,6 +136,7 @@ static int request_rollback(const struct cli_work *work, uint64_t to)
     json_t *before = NULL;
     json_t *answer = NULL;
     CLIENT_TRY(client_json(&work->client, bytes_of_str(CONFIGURATION), &before));
+    client_find_key(&work->client); /* either version may refer to a secret */
     (void)snprintf(body, sizeof(body), "{\"to\": %llu}", (unsigned long long)to);
     int code =
         client_ask_json(&work->client, HTTP1_METHOD_PUT,
