@@ -67,6 +67,20 @@ def restarted_founders_wait_for_the_feature_version() -> None:
         rig.check_calm(deploy.returncode == 0, output)
 
 
+def a_restarted_founder_without_quorum_asks_for_no_upgrade() -> None:
+    fleet = Fleet(PROGRAM)
+    fleet.start_at_once = False
+    with fleet:
+        first = fleet.nodes[0]
+        for _ in range(2):
+            first.kill()
+            first.start()
+            first.wait_status()
+        rig.wait_until("writes no longer wait", lambda: not first.wait_status()["starting"], 60)
+        response = rig.ask(first.http, "POST", "/zipkin/api/v2/spans", json.dumps(SPANS), {"Content-Type": "application/json"})
+        check(response.status >= 500 and "No cluster leader" in response.text(), response.text())
+
+
 def a_starting_node_does_not_take_acls_for_enabled() -> None:
     with Fleet(PROGRAM) as fleet:
         first, *others = fleet.nodes
@@ -88,4 +102,4 @@ def a_starting_node_does_not_take_acls_for_enabled() -> None:
 
 if __name__ == "__main__":
     sys.exit(rig.run_cases([what_is_sent_before_the_first_election_succeeds, restarted_founders_wait_for_the_feature_version,
-                            a_starting_node_does_not_take_acls_for_enabled]))
+                            a_restarted_founder_without_quorum_asks_for_no_upgrade, a_starting_node_does_not_take_acls_for_enabled]))

@@ -1,10 +1,12 @@
 /* Web: refusals, and the one table from error codes to HTTP statuses. */
 #include "check/check.h"
+#include "level/level.h"
 #include "web/web.h"
 #include "json/json_out.h"
 
 #include <stdarg.h>
 #include <stdio.h>
+#include <string.h>
 
 enum {
     TEXT_MAX = 1024,
@@ -83,9 +85,22 @@ static const char *write_body(const struct web_frontend *door, struct http_reque
     return door->errors == WEB_ERRORS_PLAIN ? "text/plain; charset=utf-8" : "application/json";
 }
 
+/* A founding node stays at the first feature level until it has had a quorum, so an upgrade would
+ * not help. Errors about the level have many reason codes, but all name it in the same words. */
+static bool blames_undecided_level(const struct web_frontend *frontend, const char *text)
+{
+    return strstr(text, "feature version") != NULL && node_is_cut_off(frontend->web->node) &&
+           node_level(frontend->web->node) == LEVEL_FIRST;
+}
+
 static void refuse(struct web_frontend *door, struct http_request *request,
                    const struct refusal *refusal)
 {
+    const struct refusal no_leader = {.status = web_error_status(door->errors, ERR_NO_LEADER),
+                                      .retry = true,
+                                      .reason = err_name(ERR_NO_LEADER),
+                                      .text = sentence_of(ERR_NO_LEADER)};
+    refusal = blames_undecided_level(door, refusal->text) ? &no_leader : refusal;
     struct http_field fields[FIELDS_MAX];
     size_t count = 0;
     fields[count++] = (struct http_field){

@@ -240,6 +240,12 @@ const uint8_t *node_key(const struct node *node)
     return key;
 }
 
+uint32_t node_level(const struct node *node)
+{
+    (void)node;
+    return 0;
+}
+
 bool node_is_cut_off(const struct node *node)
 {
     (void)node;
