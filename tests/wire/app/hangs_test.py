@@ -98,6 +98,8 @@ def hung_threads_and_helpers_cost_no_instance() -> None:
     wait_named(*((third, name, REPLACED) for name in tunnel))
     wait_until("the filter process is replaced",
                lambda: third.run("pgrep", "-nx", "flotilla-filter", expected=None).strip() not in ("", stuck_filter), LIMIT_S, 0.5)
+    wait_until("the hung filter process ends",
+               lambda: third.run("ps", "-o", "state=", stuck_filter, expected=None).strip() in ("", "Z"), LIMIT_S, 0.5)
     wait_named((first, "main thread", RESTARTED), (second, "flotilla-shim shop", "makes no progress"),
                *((second, name, REPLACED) for name in helpers))
     check(instance_pids() == before, "an instance has restarted")

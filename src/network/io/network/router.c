@@ -11,6 +11,7 @@
 #include <grp.h>
 #include <limits.h>
 #include <linux/capability.h>
+#include <signal.h>
 #include <stdio.h>
 #include <sys/epoll.h>
 #include <sys/file.h>
@@ -25,6 +26,7 @@
 enum {
     TICK_MS = 250,
     FILTER_SILENT_TICKS = 10,
+    FILTER_LIFELINE_FD = STDERR_FILENO + 2,
     RESTORE_LIMIT_S = 5 /* wg waits forever for a wireguard-go that hangs */
 };
 
@@ -175,27 +177,41 @@ static void check_filter_progress(struct router *router)
     }
 }
 
+/* Makes the kernel kill this process and its programs when the pipe's writer exits. That also ends
+ * a filter process that hangs, which a router without root could not signal. */
+static bool die_with_writer_of(int lifeline)
+{
+    return dup2(lifeline, FILTER_LIFELINE_FD) >= 0 && setpgid(0, 0) == 0 &&
+           fcntl(FILTER_LIFELINE_FD, F_SETFD, FD_CLOEXEC) == 0 &&
+           fcntl(lifeline, F_SETOWN, -getpid()) == 0 && fcntl(lifeline, F_SETSIG, SIGKILL) == 0 &&
+           fcntl(lifeline, F_SETFL, O_ASYNC) == 0;
+}
+
 /* Call this before the router gives up root. */
 static bool start_filter_process(struct router *router)
 {
     int ends[2];
+    int lifeline[2]; /* the router keeps the writing end until it exits */
     router->filter.watch = (struct router_fd_watch){-1, on_filter_message};
     if (geteuid() != 0) {
         return true;
     }
-    if (socketpair(AF_UNIX, SOCK_SEQPACKET | SOCK_CLOEXEC, 0, ends) != 0) {
+    if (socketpair(AF_UNIX, SOCK_SEQPACKET | SOCK_CLOEXEC, 0, ends) != 0 ||
+        pipe2(lifeline, O_CLOEXEC) != 0) {
         return false;
     }
     const pid_t child = fork();
     if (child == 0) {
         const int fd = STDERR_FILENO + 1;
-        if (dup2(ends[1], fd) < 0 || fcntl(fd, F_SETFD, FD_CLOEXEC) != 0 || chdir("/") != 0) {
+        if (dup2(ends[1], fd) < 0 || fcntl(fd, F_SETFD, FD_CLOEXEC) != 0 || chdir("/") != 0 ||
+            !die_with_writer_of(lifeline[0])) {
             _exit(1);
         }
-        closefrom(fd + 1);
+        closefrom(FILTER_LIFELINE_FD + 1);
         host_filter_main(fd, router->node.tag);
     }
     (void)close(ends[1]);
+    (void)close(lifeline[0]);
     router->filter.watch.fd = ends[0];
     return child > 0 && router_watch_start(router, &router->filter.watch, EPOLLIN);
 }
