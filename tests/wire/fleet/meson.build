@@ -45,6 +45,7 @@ rows = {
   'wire_rename': {'timeout': 400},
   'wire_shared_volumes': {'timeout': 400},
   'wire_shipping': {'timeout': 400},
+  'wire_shim_hang': {},
   'wire_spawner': {'tags': ['smoke']},
   'wire_startup': {'timeout': 600},
   'wire_usage': {},

@@ -44,8 +44,9 @@ static void kill_helper(struct hang_check *check, const char *part)
     (void)snprintf(check->hung, sizeof(check->hung), "%s", part);
 }
 
-/* An instance ends with its shim, so a hung shim stays until the instance has to end anyway. A shim
- * in any other state than SHIM_RUNNING may be busy with the instance's files for minutes. */
+/* An instance ends with its shim, so a shim that cannot restart itself stays until the instance
+ * has to end anyway. A shim in any other state than SHIM_RUNNING may be busy with the instance's
+ * files for minutes. */
 static void check_shim(struct hang_check *check, struct shim *shim)
 {
     char part[WATCHDOG_PART_BYTES];

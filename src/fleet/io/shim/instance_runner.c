@@ -24,6 +24,7 @@
 #include <unistd.h>
 
 #define PRIMARY_POLL CLK_MS(50) /* how often a sidecar checks whether its primary runs */
+#define GUARD_PAUSE  CLK_S(5)   /* after a hang, which a guard may have caused */
 
 enum {
     READ_BYTES = 12 * 1024,
@@ -387,7 +388,7 @@ static void give_up_instance(struct instance_runner *runner, const char *why)
 }
 
 /* Adds a line to the instance's output, where its owner looks for the cause of an exit. */
-static void log_kill_reason_to_output(struct instance_runner *runner, const char *text)
+static void add_notice_to_output(struct instance_runner *runner, const char *text)
 {
     char line[sizeof("flotilla: ") + ERR_NOTE_MAX];
     (void)snprintf(line, sizeof(line), "flotilla: %s", text);
@@ -406,7 +407,7 @@ static void evict_instance(struct instance_runner *runner)
     int home = open(".", FILE_TREE_DIR_FLAGS);
     disk_guard_free_spare_file_if_low(home);
     wire_close_fd(&home);
-    log_kill_reason_to_output(runner, runner->eviction.text);
+    add_notice_to_output(runner, runner->eviction.text);
     buf_clear(&runner->text);
     output_tail_append(&runner->text, bytes_of_str(runner->eviction.text));
 }
@@ -509,6 +510,7 @@ static void on_main_process_exit(struct instance_runner *runner, const siginfo_t
     struct shim_status *status = &runner->status;
     bool exited = info->si_code == CLD_EXITED;
     bool failed = !exited || info->si_status != 0;
+    shim_watch_for_hang(false); /* a cleanup or a start cannot be abandoned midway */
     status->exit_code = (uint32_t)info->si_status;
     status->cause = exited ? SHIM_EXITED : SHIM_SIGNALED;
     if (runner->cause != SHIM_NOT_ENDED) {
@@ -606,7 +608,7 @@ static clk_ns check_disk_and_memory_guards(struct instance_runner *runner, clk_n
         stop_run_at_once(runner, SHIM_NOT_ENDED);
     } else if (now >= runner->memory_check_at &&
                memory_guard_check(&runner->context, &runner->memory_check_at, &note) != ERR_OK) {
-        log_kill_reason_to_output(runner, note.text);
+        add_notice_to_output(runner, note.text);
         stop_run_at_once(runner, SHIM_OUT_OF_MEMORY);
     }
     return min_u64(runner->disk.check_at, runner->memory_check_at);
@@ -693,6 +695,34 @@ clk_ns runner_step(struct instance_runner *runner)
                                        : step_without_processes(runner, shim_time_since_boot());
     } while (state != runner->status.state);
     return min_u64(due, step_output(runner, shim_time_since_boot()));
+}
+
+/* The old buffers are not freed, because their pointers may be stale. */
+void runner_recover_from_hang(struct instance_runner *runner)
+{
+    launch_cancel_abandoned();
+    buf_init(&runner->text, LINES_TAIL_CAPACITY);
+    buf_init(&runner->spool.batch, runner->spool.batch.max);
+    runner->is_releasing_output = false;
+    for (int i = 0; i < RUNNER_STREAMS; i++) {
+        struct output_stream *stream = &runner->streams[i];
+        line_splitter_init(&stream->lines, &runner->redactor, spool_output_line);
+        stream->lines.hidden = runner->redactor.longest; /* the pipe may begin within a secret */
+        stack_trace_init(&stream->entries, SHIM_LINE_MAX, spool_output_entry);
+    }
+    for (int i = 0; i < SHIM_PROBES; i++) {
+        line_splitter_init(&runner->probes[i].lines, &runner->redactor, on_probe_line);
+        buf_init(&runner->probes[i].text, LINES_TAIL_CAPACITY);
+        cancel_probe(&runner->probes[i]);
+    }
+    file_tree_close(&runner->disk.walk);
+    memset(runner->disk.without_own_files, 0, sizeof(runner->disk.without_own_files));
+    runner->disk.is_measuring = false;
+    runner->disk.check_at = shim_time_since_boot() + GUARD_PAUSE;
+    runner->memory_check_at = runner->disk.check_at;
+    feed_watchdog(runner);
+    add_notice_to_output(runner, "the shim hung and was restarted; output may be missing here");
+    runner_reap_children(runner);
 }
 
 void runner_init(struct instance_runner *runner,

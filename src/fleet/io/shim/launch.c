@@ -415,6 +415,23 @@ bool launch_has_replaced_shell(const struct launched_process *launched)
     return launched->is_direct && !is_shell;
 }
 
+/* The child that has not executed its program yet, and the pipe for its error. */
+static struct {
+    struct launched_process process;
+    int errors;
+} volatile awaited;
+
+void launch_cancel_abandoned(void)
+{
+    struct launched_process process = awaited.process;
+    awaited.process.pid = 0;
+    if (process.pid > 0) {
+        (void)kill(process.pid, SIGKILL);
+        (void)close(awaited.errors);
+        launch_kill_group(&process);
+    }
+}
+
 enum err launch_process(const struct instance_context *context, const struct launch_options *launch,
                         struct launched_process *ret_launched, struct err_note *note)
 {
@@ -442,7 +459,10 @@ enum err launch_process(const struct instance_context *context, const struct lau
         (void)err_note_set(note, ERR_FULL, "cannot create a process: %s", strerrordesc_np(errno));
     }
     wire_close_fd(&errors[1]);
+    awaited.errors = errors[0];
+    awaited.process = launched;
     ok = launched.pid > 0 && read(errors[0], note->text, sizeof(note->text) - 1) == 0;
+    awaited.process.pid = 0;
     wire_close_fd(&errors[0]);
     if (!ok) {
         launch_kill_group(&launched);

@@ -201,6 +201,8 @@ void spawner_watch_close(void);
  * `fds` holds the descriptors of the START request. */
 _Noreturn void shim_main(const struct spawner_user_and_runtime_options *privileges, const char *tag,
                          struct wire_passed_fds *fds);
+/* While the watch is on, work that hangs is abandoned, and runner_recover_from_hang is called. */
+void shim_watch_for_hang(bool is_on);
 
 /* ---- instance_runner.c ----------------------------------------------------------------------- */
 
@@ -209,6 +211,8 @@ _Noreturn void shim_main(const struct spawner_user_and_runtime_options *privileg
 void runner_init(struct instance_runner *runner,
                  const struct spawner_user_and_runtime_options *privileges, const char *tag,
                  const struct wire_passed_fds *fds);
+/* Resets all that abandoned work may have left half done. The main process keeps running. */
+void runner_recover_from_hang(struct instance_runner *runner);
 /* Advances the instance's state machine according to the server's requests and the current time.
  * Returns the time at which to call this function again. */
 clk_ns runner_step(struct instance_runner *runner);
@@ -325,6 +329,8 @@ struct launch_options {
 ERR_CHECKED enum err launch_process(const struct instance_context *context,
                                     const struct launch_options *launch,
                                     struct launched_process *ret_launched, struct err_note *note);
+/* Kills the child for which an abandoned launch_process was waiting, if there is one. */
+void launch_cancel_abandoned(void);
 /* Returns the script for /bin/sh that runs `command`. `*ret_is_direct` tells whether the program
  * will replace the shell. Call it in a child process, because the script is never freed. */
 const char *launch_build_shell_script(struct bytes command, bool *ret_is_direct);

@@ -467,6 +467,11 @@ static void receive_messages(struct shim_connection *link)
             handle_shim_status(shim, &message.status);
         } else if (message.kind == WIRE_PROBED) {
             handle_probe_result(shim, &message.probe);
+        } else if (message.kind == WIRE_INSPECT) { /* the shim has recovered from a hang */
+            char part[WATCHDOG_PART_BYTES];
+            (void)snprintf(part, sizeof(part), "%s%.*s", SPAWNER_SHIM_TITLE,
+                           BYTES_PRINT(shim_name(shim)));
+            watchdog_report(part, WATCHDOG_REPLACED);
         }
     }
 }

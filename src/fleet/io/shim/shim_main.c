@@ -12,6 +12,7 @@
 #include <limits.h>
 #include <linux/openat2.h>
 #include <poll.h>
+#include <setjmp.h>
 #include <signal.h>
 #include <stdio.h>
 #include <sys/prctl.h>
@@ -22,7 +23,13 @@
 #include <sys/syscall.h>
 #include <sys/timerfd.h>
 #include <sys/un.h>
+#include <time.h>
 #include <unistd.h>
+
+#define HANG_SIGNAL          (SIGRTMIN + 1)
+#define HANG_LIMIT           CLK_S(15)
+#define HANG_FORGOTTEN_AFTER CLK_S(600)
+#define TICK_LATE_AFTER      CLK_MS(1250)
 
 enum {
     MESSAGES_AT_ONCE = 64,
@@ -55,7 +62,87 @@ struct shim_process {
     uint64_t reported_end;
     bool has_had_server;
     bool is_leaving;
+    bool is_hang_unreported;
 };
+
+/* ---- the hang watch -------------------------------------------------------------------------- */
+
+/* No other process could become the instance's parent, so a shim that hangs starts its loop again
+ * in place (ADR 0191). A timer ticks each second during one turn of the loop. */
+static struct {
+    sigjmp_buf restart;
+    timer_t timer;
+    bool has_timer;
+    volatile sig_atomic_t ticks; /* of this turn; -1 if the watch is off */
+    /* Only the signal handler uses the remaining fields. */
+    struct rusage usage;
+    clk_ns ticked_at;
+    clk_ns stalled;
+    clk_ns restarted_at;
+    unsigned doublings;
+} hang = {.ticks = -1};
+
+static void set_hang_timer(time_t seconds)
+{
+    (void)timer_settime(hang.timer, 0, &(struct itimerspec){.it_value = {seconds, 0}}, NULL);
+}
+
+static clk_ns cpu_time_of(const struct rusage *usage)
+{
+    return CLK_S(usage->ru_utime.tv_sec + usage->ru_stime.tv_sec) +
+           CLK_US(usage->ru_utime.tv_usec + usage->ru_stime.tv_usec);
+}
+
+/* Counts sleep and CPU time. A wait for a disk transfers blocks or delays the tick, a paused
+ * machine delays the tick, and a process that waits for a CPU has not slept. */
+static void on_hang_tick(int signal)
+{
+    struct rusage usage = {0};
+    (void)signal;
+    if (hang.ticks < 0) {
+        return;
+    }
+    const clk_ns now = shim_time_since_boot();
+    (void)getrusage(RUSAGE_SELF, &usage);
+    const bool has_slept =
+        usage.ru_nvcsw != hang.usage.ru_nvcsw && usage.ru_inblock == hang.usage.ru_inblock &&
+        usage.ru_oublock == hang.usage.ru_oublock && now < hang.ticked_at + TICK_LATE_AFTER;
+    const clk_ns used = min_u64(cpu_time_of(&usage) - cpu_time_of(&hang.usage), CLK_S(1));
+    hang.stalled = hang.ticks++ == 0 ? 0 : hang.stalled + (has_slept ? CLK_S(1) : used);
+    hang.usage = usage;
+    hang.ticked_at = now;
+    if (hang.ticks == 1 && now > hang.restarted_at + HANG_FORGOTTEN_AFTER) {
+        hang.doublings = 0;
+    }
+    if (hang.stalled >= HANG_LIMIT << hang.doublings) {
+        hang.doublings++;
+        hang.restarted_at = now;
+        siglongjmp(hang.restart, 1);
+    }
+    set_hang_timer(1);
+}
+
+static void open_hang_watch(void)
+{
+    const struct sigaction action = {.sa_handler = on_hang_tick, .sa_flags = SA_RESTART};
+    struct sigevent event = {.sigev_notify = SIGEV_SIGNAL, .sigev_signo = HANG_SIGNAL};
+    sigset_t signals;
+    (void)sigemptyset(&signals);
+    (void)sigaddset(&signals, HANG_SIGNAL);
+    hang.has_timer = sigaction(HANG_SIGNAL, &action, NULL) == 0 &&
+                     sigprocmask(SIG_UNBLOCK, &signals, NULL) == 0 &&
+                     timer_create(CLOCK_MONOTONIC, &event, &hang.timer) == 0;
+}
+
+void shim_watch_for_hang(bool is_on)
+{
+    if (hang.has_timer) {
+        hang.ticks = is_on ? 0 : -1;
+        set_hang_timer(is_on ? 1 : 0);
+    }
+}
+
+/* ---- the loop -------------------------------------------------------------------------------- */
 
 static void begin_shutdown(struct shim_process *self)
 {
@@ -187,6 +274,10 @@ static bool send_pending_reports(struct shim_process *self)
         return true;
     }
     enum err err = send_status_if_changed(self);
+    if (err == ERR_OK && self->is_hang_unreported) {
+        err = wire_send(self->server, &(struct wire_message){.kind = WIRE_INSPECT}, NULL);
+        self->is_hang_unreported = err != ERR_OK;
+    }
     for (uint32_t i = 0; i < SHIM_PROBES && err == ERR_OK; i++) {
         struct running_probe *probe = &self->runner.probes[i];
         const struct wire_message message = {.kind = WIRE_PROBED,
@@ -225,7 +316,9 @@ static void poll_and_dispatch(struct shim_process *self, bool wants_to_send)
     for (int i = 0; i < SHIM_PROBES; i++) {
         polls[POLL_PROBES + i] = (struct pollfd){runner->probes[i].pipe[0], POLLIN, 0};
     }
+    shim_watch_for_hang(false);
     (void)poll(polls, POLLS, self->server < 0 ? SOCKET_CHECK_MS : -1);
+    shim_watch_for_hang(runner->main.pid != 0);
     for (int i = 0; i < RUNNER_STREAMS; i++) {
         if (polls[POLL_STREAMS + i].revents != 0) {
             runner_read_output(&runner->streams[i]);
@@ -276,6 +369,20 @@ static void reopen_in_own_namespace(int fd)
     wire_close_fd(&own);
 }
 
+/* Not inlined, so that no variable shares a frame with sigsetjmp. */
+__attribute__((noinline)) static void run_turn(struct shim_process *self)
+{
+    clk_ns due = runner_step(&self->runner);
+    if (self->is_leaving && self->runner.status.state >= SHIM_ENDED) {
+        _exit(0);
+    }
+    if (due != self->due) {
+        self->due = due;
+        runner_set_timer(self->timer, due);
+    }
+    poll_and_dispatch(self, !send_pending_reports(self));
+}
+
 void shim_main(const struct spawner_user_and_runtime_options *privileges, const char *tag,
                struct wire_passed_fds *fds)
 {
@@ -305,15 +412,14 @@ void shim_main(const struct spawner_user_and_runtime_options *privileges, const 
     runner_init(&self.runner, privileges, tag, fds);
     wire_close_fd(&fds->fds[WIRE_FD_SPEC]);
     wire_close_fd(&fds->fds[WIRE_FD_HOME]);
+    open_hang_watch();
+    if (sigsetjmp(hang.restart, 1) != 0) {
+        shim_watch_for_hang(true);
+        self.is_hang_unreported = true;
+        wire_close_fd(&self.server); /* the server connects again, and repeats its requests */
+        runner_recover_from_hang(&self.runner);
+    }
     for (;;) {
-        clk_ns due = runner_step(&self.runner);
-        if (self.is_leaving && self.runner.status.state >= SHIM_ENDED) {
-            _exit(0);
-        }
-        if (due != self.due) {
-            self.due = due;
-            runner_set_timer(self.timer, due);
-        }
-        poll_and_dispatch(&self, !send_pending_reports(&self));
+        run_turn(&self);
     }
 }

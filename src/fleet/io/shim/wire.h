@@ -15,6 +15,7 @@
  *   server -> spawner   ROUTER, with a listening socket and the shims' directory
  *   server -> spawner   INSPECT, with a socket and the data directory
  *   spawner -> server   INSPECT for each incident, over that socket
+ *   shim -> server      INSPECT, after it has recovered from a hang
  *   server -> shim      CONTROL, PROBE; EXEC, with a socket (exec.h)
  *   shim -> server      STATUS, PROBED
  *
