@@ -16,6 +16,7 @@
 #include "check/check.h"
 #include "cleanup/orphans.h"
 #include "client/client.h"
+#include "gateway/gateway_feed.h"
 #include "journal/journal.h"
 #include "loop/loop.h"
 #include "loop/loop_progress.h"
@@ -362,6 +363,7 @@ static enum err start(struct server *server, struct err_note *note)
     if (err == ERR_OK) {
         err = take_over(server, &before, note);
     }
+    const int feed = before >= 0 ? gateway_feed_create(server->plan->cluster.drain) : -1;
     if (err == ERR_OK) {
         err = start_parts(server, note);
     }
@@ -372,10 +374,12 @@ static enum err start(struct server *server, struct err_note *note)
     }
     if (before >= 0) {
         if (err == ERR_OK) {
-            upgrade_say(before, UPGRADE_SERVING,
-                        watchdog_is_supervised() ? UPGRADE_HAS_WATCHDOG : "");
+            upgrade_say_serving(before, watchdog_is_supervised() ? UPGRADE_HAS_WATCHDOG : "", feed);
         }
         (void)close(before);
+    }
+    if (feed >= 0) {
+        (void)close(feed);
     }
     return err;
 }
@@ -387,6 +391,7 @@ static void *retire(void *self)
     struct server *server = self;
     components_retire(server->old, server->plan->cluster.drain,
                       false); /* the next upgrade waits for this */
+    gateway_feed_set_source(-1);
     return NULL;
 }
 
@@ -427,6 +432,7 @@ static void take_back(struct server *server)
         }
     }
     server->previous_pid = getpid();
+    gateway_feed_set_source(gateway_feed_create(server->plan->cluster.drain));
     if (start_parts(server, &note) != ERR_OK) {
         log_event(LOG_UPGRADE_STUCK, "detail=%s", note.text);
         return;
@@ -497,6 +503,7 @@ static bool hand_over(struct server *server)
     (void)snprintf(text, sizeof(text), "process %d has taken over from %d", pid, (int)getpid());
     answer(server, UPGRADE_STARTED, text);
     drop_sockets(server);
+    gateway_feed_set_source(message.feed);
     components_retire(server->old, server->plan->cluster.drain, true);
     server->old = NULL;
     return false;

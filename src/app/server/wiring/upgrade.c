@@ -214,6 +214,17 @@ void upgrade_say_free(int fd, const int *sockets, size_t count, int spawner)
     }
 }
 
+void upgrade_say_serving(int fd, const char *text, int feed)
+{
+    union rights rights = {.head = {.cmsg_len = CMSG_LEN(sizeof(feed)),
+                                    .cmsg_level = SOL_SOCKET,
+                                    .cmsg_type = SCM_RIGHTS}};
+    struct msghdr head = {.msg_control = rights.bytes,
+                          .msg_controllen = feed >= 0 ? CMSG_SPACE(sizeof(feed)) : 0};
+    memcpy(rights.bytes + CMSG_LEN(0), &feed, sizeof(feed));
+    send_message(fd, UPGRADE_SERVING, text, &head);
+}
+
 static bool is_local_socket(int fd)
 {
     int domain = 0;
@@ -221,9 +232,10 @@ static bool is_local_socket(int fd)
     return getsockopt(fd, SOL_SOCKET, SO_DOMAIN, &domain, &len) == 0 && domain == AF_UNIX;
 }
 
-/* Only the running server has any to give. Doors are on the network, and the spawner is not. */
-static void take_sockets(struct msghdr *head, bool wanted, int *spawner)
+/* Only UPGRADE_FREE has sockets. Listeners are on the network, and the spawner is not. */
+static void take_sockets(struct msghdr *head, struct upgrade_message *message, int *spawner)
 {
+    const bool wanted = message->word == UPGRADE_FREE;
     for (struct cmsghdr *control = CMSG_FIRSTHDR(head); control != NULL;
          control = CMSG_NXTHDR(head, control)) {
         if (control->cmsg_level != SOL_SOCKET || control->cmsg_type != SCM_RIGHTS) {
@@ -237,6 +249,8 @@ static void take_sockets(struct msghdr *head, bool wanted, int *spawner)
                 *spawner = fd;
             } else if (wanted) {
                 net_hand(fd);
+            } else if (message->word == UPGRADE_SERVING && message->feed < 0) {
+                message->feed = fd;
             } else {
                 (void)close(fd);
             }
@@ -249,7 +263,7 @@ static enum err receive_packet(int fd, int *spawner, struct upgrade_message *ret
 {
     union rights rights;
     uint8_t byte = 0;
-    struct upgrade_message message = {.spawner = -1};
+    struct upgrade_message message = {.spawner = -1, .feed = -1};
     struct iovec iov[] = {{&byte, 1}, {message.text, sizeof(message.text) - 1}};
     struct msghdr head = {.msg_iov = iov,
                           .msg_iovlen = 2,
@@ -262,8 +276,8 @@ static enum err receive_packet(int fd, int *spawner, struct upgrade_message *ret
     if (got <= 0) {
         return ERR_CLOSED;
     }
-    take_sockets(&head, byte == UPGRADE_FREE, spawner);
     message.word = (enum upgrade_word)byte;
+    take_sockets(&head, &message, spawner);
     *ret_message = message;
     return ERR_OK;
 }

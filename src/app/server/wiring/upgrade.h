@@ -5,7 +5,7 @@
  *
  *   new process        TAKE_OVER -->            running server
  *                      <-- FREE, with sockets   has closed the data directory, keeps proxying
- *                      SERVING -->              drains its connections and exits
+ *                      SERVING, with a feed --> drains its connections and exits
  *
  *   flotilla upgrade   START binary -->         starts the new process with the same arguments
  *                      <-- result message       once the new process serves or has failed
@@ -46,6 +46,7 @@ struct upgrade_message {
     char text[PATH_MAX]; /* "" if the message has no text */
     /* With UPGRADE_FREE, the spawner's socket, which the receiver now owns; -1 if none was sent. */
     int spawner;
+    int feed; /* the same for the instance feed of UPGRADE_SERVING */
 };
 
 /* The running server's listener on the upgrade socket. */
@@ -81,6 +82,8 @@ void upgrade_say(int fd, enum upgrade_word word, const char *text);
 /* Sends UPGRADE_FREE with duplicates of `sockets`, and of the spawner's socket unless `spawner` is
  * -1. */
 void upgrade_say_free(int fd, const int *sockets, size_t count, int spawner);
+/* Sends UPGRADE_SERVING with a duplicate of the instance feed, unless `feed` is -1. */
+void upgrade_say_serving(int fd, const char *text, int feed);
 /* Receives a message. Sockets that arrive with it are made available to net_listen (see net_hand).
  * Fails with ERR_CLOSED if the other process has exited or sent an invalid message. */
 ERR_CHECKED enum err upgrade_hear(int fd, struct upgrade_message *ret_message);

@@ -261,8 +261,8 @@ static void drain_over(struct loop_timer *timer)
     }
 }
 
-/* The tables of a retired edge no longer change, so a later request might go to an instance that is
- * gone. Requests in progress keep the rest of the drain period. */
+/* The routes of a retired edge no longer change, so later requests belong to the new
+ * process. Requests in progress keep the rest of the drain period. */
 static void close_idle_clients(struct loop_timer *timer)
 {
     struct gateway_edge *edge = CONTAINER_OF(timer, struct gateway_edge, drain);

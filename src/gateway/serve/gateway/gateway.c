@@ -78,6 +78,7 @@ static void start_edge(void *self)
         .edges = gateway->count,
         .learning = true};
     mount->proxy = gateway_edge_new(&cfg);
+    gateway_feed_open(mount);
     gateway_talk_start(mount);
     mount->deployments =
         (struct deployment_follower){mount->edge, mount->proxy, reread_services, NULL};
@@ -148,6 +149,7 @@ void gateway_release(struct gateway *gateway)
 static void edge_stopped(void *self)
 {
     struct gateway_mount *mount = self;
+    gateway_feed_close(mount);
     mount->gateway->cfg.deployments.detach(&mount->deployments);
     gateway_release(mount->gateway);
 }
@@ -158,6 +160,7 @@ static void leave_node(struct gateway_mount *mount)
     if (mount->left) {
         return;
     }
+    gateway_feed_close(mount);
     gateway_tables_leave(mount);
     mount->gateway->cfg.deployments.leave(&mount->deployments);
     gateway_talk_stop(mount);
@@ -203,6 +206,7 @@ static void stop_edge(void *self)
         gateway_edge_await_calls(mount->proxy);
     }
     if (gateway->patience > 0) {
+        gateway_feed_follow(mount);
         gateway_edge_retire(mount->proxy, gateway->patience, edge_stopped, mount);
     } else {
         gateway_edge_stop(mount->proxy, edge_stopped, mount);

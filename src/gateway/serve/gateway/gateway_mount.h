@@ -44,7 +44,28 @@ struct gateway_mount {
     struct loop_watch call_watch;
     int call_socket;
     bool takes_calls;
+    /* State for the instance feed; see gateway_feed.c. */
+    int feed;          /* the feed that this thread writes, or -1 */
+    off_t feed_offset; /* of the next record to read */
+    struct loop_timer feed_timer;
+    uint32_t guards_digest;
 };
+
+/* Other versions read these numbers, so they never change. */
+enum gateway_feed_kind {
+    GATEWAY_FEED_SERVICE, /* all instances of a service */
+    GATEWAY_FEED_INSTANCE,
+    GATEWAY_FEED_REMOVAL
+};
+
+/* Start writing and start reading, if there is a feed. gateway_feed_close ends either. */
+void gateway_feed_open(struct gateway_mount *mount);
+void gateway_feed_follow(struct gateway_mount *mount);
+void gateway_feed_close(struct gateway_mount *mount);
+void gateway_feed_append(struct gateway_mount *mount, enum gateway_feed_kind kind,
+                         struct bytes name, const struct gateway_endpoint_def *defs, size_t count);
+/* Returns a number that changes with the configuration, and with the guards of deployed routes. */
+uint32_t gateway_feed_digest_guards(const struct traffic_table *table);
 
 /* Creates `count` socket pairs. The caller closes them, also after a failure. */
 ERR_CHECKED enum err gateway_calls_create_sockets(uint32_t count,

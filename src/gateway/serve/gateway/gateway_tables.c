@@ -186,6 +186,7 @@ static void hand_over(struct gateway_mount *mount, struct bytes name, struct col
 {
     size_t unusable = gateway_edge_unusable(mount->proxy, name);
     gateway_edge_set_service(mount->proxy, name, c->list, c->count);
+    gateway_feed_append(mount, GATEWAY_FEED_SERVICE, name, c->list, c->count);
     gateway_edge_set_last_resort(mount->proxy, name, c->takes_unmonitored);
     if (!c->has_binary_port) {
         tell_unusable(mount, name, unusable);
@@ -316,7 +317,10 @@ static enum err read_seat(struct gateway_mount *mount, struct table_txn *txn,
     enum err err = catalog_instance_key_shown(txn, seat, &ask);
     if (err == ERR_OK) {
         gateway_edge_set_instance(mount->proxy, seat->service, c.list);
+        gateway_feed_append(mount, GATEWAY_FEED_INSTANCE, seat->service, c.list, 1);
     } else if (err == ERR_NOT_FOUND) {
+        const struct gateway_endpoint_def removed = {.id = seat->id, .apart = seat->apart};
+        gateway_feed_append(mount, GATEWAY_FEED_REMOVAL, seat->service, &removed, 1);
         gateway_edge_drop_instance(mount->proxy, seat->service, seat->id, seat->apart);
         err = registry_service_get(txn, seat->service, &service);
     }

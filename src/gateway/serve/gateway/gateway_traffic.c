@@ -35,6 +35,7 @@ static void deliver(void *self)
         gateway_table_unref(delivery->table);
     } else {
         bool given = traffic_table_has_given(delivery->table->traffic);
+        mount->guards_digest = gateway_feed_digest_guards(delivery->table->traffic);
         gateway_edge_set_table(mount->proxy, delivery->table);
         gateway_edge_update_ports(mount->proxy);
         bool caught_up = delivery->complete && !mount->caught_up;
