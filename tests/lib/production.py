@@ -54,7 +54,7 @@ OPERATOR_NUMBER = 100
 DOMAIN = "shop.example"  # resolves to the first three machines
 ALERTS_PATH = "/alerts"  # of the receiver `default`, at Production.webhook
 PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin"
-TOOLS = ("/usr/lib/systemd/systemd", "/usr/sbin/sshd", "ssh", "nft", "pebble", "restic", "wg", "wireguard-go")
+TOOLS = ("/usr/lib/systemd/systemd", "/usr/sbin/sshd", "ssh", "nft", "iptables-legacy", "pebble", "restic", "wg", "wireguard-go")
 OFFSITE_FLAGS = ("--backup", "sftp:root@operator:vault", "--backup-ssh-key", ".ssh/id_ed25519", "--backup-known-hosts", ".ssh/known_hosts")
 CLONE_NEWNET = 0x40000000
 X509_V_FLAG_NO_CHECK_TIME = 0x200000
@@ -109,7 +109,7 @@ def package_database() -> str:
     """Tells dpkg that the packages which `cluster up` would install are there. Their programs are this computer's."""
     line = next(line for line in (SOURCE / "debian/control").read_text().splitlines() if line.startswith("Recommends:"))
     names = [item.split()[0] for item in line.removeprefix("Recommends:").split(",")] + ["python3-venv", "default-jre-headless", "nodejs"]
-    names += ["wireguard-tools", "wireguard-go"]
+    names += ["iptables", "wireguard-tools", "wireguard-go"]
     return "".join(f"Package: {name}\nStatus: install ok installed\nVersion: 1\nArchitecture: all\nMaintainer: -\nDescription: -\n\n" for name in names)
 
 

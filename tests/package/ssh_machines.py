@@ -17,7 +17,7 @@ from rig import check  # noqa: E402
 TOOL = pathlib.Path(__file__).resolve().parent / "machine"
 LAPTOP = 9
 RUNTIMES = ("python3-venv", "default-jre-headless", "nodejs")
-TUNNEL = ("wireguard-tools", "wireguard-go")
+TUNNEL = ("iptables", "wireguard-tools", "wireguard-go")
 
 
 class Machine:

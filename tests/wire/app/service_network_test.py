@@ -104,6 +104,20 @@ try:
 except OSError as failure:
     print(type(failure).__name__)
 """
+# Listens at the port in the argument. After a line of input, it writes to its first client.
+RESPOND_LATER = """
+import socket, sys
+listener = socket.create_server(("", int(sys.argv[1])))
+print("listening", flush=True)
+if sys.stdin.readline():
+    listener.accept()[0].sendall(b"private\\n")
+"""
+READ_LINE = """
+import socket, sys
+connection = socket.create_connection((sys.argv[1], int(sys.argv[2])), 300)
+print("connected", flush=True)
+print(connection.makefile().readline(), end="")
+"""
 site = Production(3, private_network=False)
 
 
@@ -162,6 +176,13 @@ def server_stays_dead(machine: Machine) -> Iterator[None]:
         machine.sh("rm /run/systemd/system/flotilla.service.d/stay-down.conf; systemctl daemon-reload; systemctl start flotilla")
 
 
+@contextlib.contextmanager
+def table_stays_missing(machine: Machine) -> Iterator[None]:
+    with server_stays_dead(machine):
+        machine.sh("kill -KILL $(cut -d ' ' -f 1 $(find /var/lib/flotilla -name router.lock) | head -n 1); nft flush ruleset")
+        yield
+
+
 def problems() -> set[str]:
     return {problem["code"] for problem in site.machines[0].api("/v1/flotilla/problems")["problems"]}
 
@@ -186,7 +207,7 @@ def nothing_leaves_in_clear_text() -> Iterator[None]:
     """Allows only the visitor's packets, ssh, the API, Raft, and WireGuard's datagrams with the errors that quote them."""
     first, second, _ = site.machines
     ports = [machine.run("wg", "show", "flotilla-wg", "listen-port").strip() for machine in site.machines]
-    allowed = [f"host {VISITOR}", f"host {site.operator.public}", "tcp port 8300", "igmp",
+    allowed = [f"host {VISITOR}", f"host {site.operator.public}", "tcp port 22", "tcp port 8300", "igmp",
                *(f"udp src port {port} or (icmp and icmp[17] = 17 and icmp[28:2] = {port})" for port in ports)]
     with subprocess.Popen(["tcpdump", "--immediate-mode", "-lnt", "-i", "public", f"ip and not ({' or '.join(allowed)})"],
                           stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True) as tcpdump:
@@ -351,13 +372,42 @@ def private_ports_stay_closed_while_the_firewall_is_flushed_and_nothing_can_rest
     ports = int(instances("web")[0]["address"].split(":")[1]), 9099
     container = first.run("pidof", "-s", "redis-server").strip()
     with nothing_leaves_in_clear_text():
-        with server_stays_dead(first):
-            first.sh("kill -KILL $(cut -d ' ' -f 1 $(find /var/lib/flotilla -name router.lock) | head -n 1); nft flush ruleset")
-            equal([port for port in ports if visitor_connects(first, port)], [])
+        with python_in_web(f"input()\n{RESPOND_LATER}", 39099) as late, table_stays_missing(first):
+            print(file=late.stdin, flush=True)
+            equal(first_line(late), "listening")
+            equal([port for port in (*ports, 39099) if visitor_connects(first, port)], [])
             socket.create_connection((first.public, 22), 30).close()
             first.run("nsenter", "--net", "--target", container, "bash", "-c", "echo private >/dev/udp/248.99.0.1/7")
         site.wait_healthy()
         wait_until("calls work again", lambda: one_connection_reaches_every_instance("http://api", None), 60, 0.2)
+
+
+def a_program_that_is_not_deployed_responds_in_the_tunnel_after_a_flush() -> None:
+    first, second, _ = site.machines
+    command = second.command("python3", "-c", RESPOND_LATER, 5432)
+    with nothing_leaves_in_clear_text(), subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as program:
+        equal(first_line(program), "listening")
+        with python_in_web(READ_LINE, second.public, 5432) as client:
+            equal(first_line(client), "connected")
+            with table_stays_missing(second):
+                program.communicate("\n", timeout=60)
+                has(first.run("python3", "-c", READ_LINE, second.public, 22), "SSH")
+            equal(first_line(client), "private")
+        site.wait_healthy()
+
+
+def a_node_warns_while_it_cannot_guard_a_reload() -> None:
+    second = site.machines[1]
+
+    def has_warning() -> bool:
+        return "a reload of the firewall can expose" in site.flotilla("ps", expected=None)
+
+    with table_stays_missing(second):
+        second.sh("tool=$(realpath /usr/sbin/iptables-legacy); install -m 644 $tool /var/lib/iptables-copy; mount --bind /var/lib/iptables-copy $tool")
+    wait_until("the node warns", has_warning, 120, 0.5)
+    second.run("chmod", "+x", "/var/lib/iptables-copy")
+    wait_until("the warning ends", lambda: not has_warning(), 120, 0.5)
+    site.wait_healthy()
 
 
 def a_saved_ruleset_loads_and_its_outdated_rules_are_replaced() -> None:
@@ -496,13 +546,18 @@ def a_removed_node_and_a_stopped_node_send_nothing_in_clear_text() -> None:
             equal(first_line(client), "connected")
             site.flotilla("members", "remove", 3, "--yes")
             wait_until("the removed node has no tunnel", lambda: has_no_tunnel(third), 90, 0.3)
+        wait_until("the removal is in effect", lambda: "to_former_peer" in first.run("nft", "list", "ruleset"), 90, 0.3)
         for source, target in (third, web), (first, f"{third.public}:29999"):
             source.run("setpriv", "--reuid=flotilla", "curl", "--max-time", 30, f"http://{target}", expected=7)
+        with table_stays_missing(first):
+            first.run("setpriv", "--reuid=flotilla", "curl", "--max-time", 1, f"http://{third.public}:29999", expected=None)
+        wait_until("the next server knows the removed node", lambda: "to_former_peer" in first.run("nft", "list", "ruleset"), 90, 0.3)
         with subprocess.Popen(second.command("bash", "-ec", connect), stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as client:
             equal(first_line(client), "connected")
             drop(first, second, "")
         second.run("systemctl", "stop", "flotilla-services", "flotilla")
         wait_until("the stopped node has cleaned up", lambda: has_no_tunnel(second) and not second.run("ip", "xfrm", "policy"), 90, 0.3)
+        wait_until("its reload guard is gone", lambda: "flotilla" not in second.sh("iptables-legacy-save; ip6tables-legacy-save"), 90, 0.3)
         equal(second.run("ss", "-Htn", "state", "fin-wait-1", "dst", web), "")
 
 
@@ -514,6 +569,7 @@ if __name__ == "__main__":
         a_tcp_connection_wakes_a_service_and_keeps_it_running, connections_to_a_replaced_instance_are_closed,
         containers_form_a_redis_cluster_under_their_own_host_names, errors_about_the_packets_of_services_stay_in_the_tunnel,
         private_ports_stay_closed_while_the_firewall_is_flushed_and_nothing_can_restore_it, a_saved_ruleset_loads_and_its_outdated_rules_are_replaced,
+        a_program_that_is_not_deployed_responds_in_the_tunnel_after_a_flush, a_node_warns_while_it_cannot_guard_a_reload,
         rotating_the_cluster_secret_replaces_the_keys_of_the_tunnel, an_undeclared_port_is_closed, a_long_list_of_clients_passes_the_firewall,
         a_capture_between_the_machines_has_no_clear_text, a_broken_tunnel_is_a_problem_and_nothing_falls_back_to_clear_text,
         an_unencrypted_cluster_switches_without_an_outage, calls_continue_with_a_machine_down_and_after_its_return,

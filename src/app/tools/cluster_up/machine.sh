@@ -15,7 +15,7 @@ restored=/etc/flotilla/restored
 lock=/run/flotilla-setup.lock
 uploads=/var/lib/flotilla-setup
 # The package only suggests WireGuard's tools, because they in turn recommend a kernel.
-recommends='@RECOMMENDS@ wireguard-tools wireguard-go'
+recommends='@RECOMMENDS@ iptables wireguard-tools wireguard-go'
 [ ! -w /run ] || exec 9>>$lock
 
 has() { command -v "$1" >/dev/null; }

@@ -160,6 +160,8 @@ struct perimeter *perimeter_open(struct controller *controller, const struct per
     if (file_read(path, &perimeter->saved_addresses, NULL) != ERR_OK) {
         buf_clear(&perimeter->saved_addresses);
     }
+    buf_init(&perimeter->saved_peers, ADDRESSES_BYTES_MAX);
+    perimeter_load_known_peers(perimeter);
     buf_init(&perimeter->firewall_entries, SIZE_MAX);
     buf_init(&perimeter->exposed_ports, SIZE_MAX);
     problem_source_register(controller->node, &perimeter->problem_source);
@@ -177,6 +179,7 @@ void perimeter_close(struct perimeter *perimeter)
     buf_done(&perimeter->members);
     buf_done(&perimeter->addresses);
     buf_done(&perimeter->saved_addresses);
+    buf_done(&perimeter->saved_peers);
     buf_done(&perimeter->firewall_entries);
     buf_done(&perimeter->exposed_ports);
     explicit_bzero(perimeter->private_key, sizeof(perimeter->private_key));

@@ -56,8 +56,9 @@ struct perimeter {
     struct netplan_tunnel_end announced;   /* this node's end, with its public key */
     struct err_note setup_failure;         /* why the plan has no tunnel */
     struct err_note router_failure;
-    uint8_t paths[UINT8_MAX + 1];                           /* enum router_path_state, by node ID */
-    struct perimeter_known_peer known_peers[UINT8_MAX + 1]; /* by node ID */
+    uint8_t paths[UINT8_MAX + 1]; /* enum router_path_state, by node ID */
+    struct perimeter_known_peer known_peers[UINT8_MAX + 1];
+    struct buf saved_peers; /* as in their file: {address blob | peer port u16} ... */
     struct loop_timer switch_timer;
     struct node_proposal switch_proposal;
     bool is_switching;
@@ -77,6 +78,7 @@ void perimeter_list_firewall_problems(struct perimeter *perimeter, struct proble
 /* perimeter_tunnel.c */
 void perimeter_write_tunnel(struct perimeter *perimeter, struct table_txn *txn,
                             struct writer *plan);
+void perimeter_load_known_peers(struct perimeter *perimeter);
 /* Call this after perimeter_write_tunnel, and only if the cluster encrypts its traffic. */
 void perimeter_write_former_peers(struct perimeter *perimeter, bool is_removed,
                                   struct writer *plan);

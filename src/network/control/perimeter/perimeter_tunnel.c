@@ -23,6 +23,7 @@
 #define REACHES_LABEL    PERIMETER_OWN_PREFIX "reaches"
 #define KEY_FILE         "tunnel.key"
 #define STAMP_FILE       "tunnel.stamp"
+#define PEERS_FILE       "tunnel.peers"
 #define SWITCH_AGAIN     CLK_S(1)
 #define FORMER_PEER_TIME CLK_S(1000) /* TCP retransmits for about 925 s by default */
 
@@ -335,6 +336,64 @@ static bool has_member_at(const struct perimeter *perimeter, const struct net_ad
     return false;
 }
 
+/* A new machine takes an unused entry, or else the entry that is forgotten first. */
+static void remember_peer(struct perimeter *perimeter, const struct net_addr *host, uint16_t port)
+{
+    struct perimeter_known_peer *chosen = perimeter->known_peers;
+    for (size_t i = 0; i < COUNT_OF(perimeter->known_peers); i++) {
+        struct perimeter_known_peer *peer = &perimeter->known_peers[i];
+        if (peer->host.len > 0 && net_addr_eq(&peer->host, host)) {
+            chosen = peer;
+            break;
+        }
+        chosen = peer->forget_at < chosen->forget_at ? peer : chosen;
+    }
+    *chosen = (struct perimeter_known_peer){*host, port, CLK_NEVER};
+}
+
+/* The file also lists the members, because a node may be removed while this server is down. It has
+ * no times, so FORMER_PEER_TIME begins again with each server. */
+void perimeter_load_known_peers(struct perimeter *perimeter)
+{
+    char path[PATH_MAX];
+    struct net_addr host;
+    data_file_path(perimeter, PEERS_FILE, path);
+    if (file_read(path, &perimeter->saved_peers, NULL) != ERR_OK) {
+        buf_clear(&perimeter->saved_peers);
+    }
+    struct reader r = reader_of(buf_bytes(&perimeter->saved_peers));
+    while (reader_ok(&r) && reader_left(&r) > 0) {
+        const struct bytes address = read_blob(&r, NET_IP_TEXT_MAX);
+        const uint16_t port = read_u16(&r);
+        if (reader_ok(&r) && net_addr_make(address, 0, &host) == ERR_OK) {
+            remember_peer(perimeter, &host, port);
+        }
+    }
+}
+
+/* After a failure, the next plan tries again. */
+static void save_known_peers(struct perimeter *perimeter, clk_ns now)
+{
+    const struct file_options options = {.durability = FILE_NOT_SYNCED, .mode = 0600};
+    char path[PATH_MAX];
+    char text[NET_IP_TEXT_MAX];
+    BUF_LOCAL(file, perimeter->saved_peers.max);
+    struct writer w = writer_of(&file);
+    for (size_t i = 0; i < COUNT_OF(perimeter->known_peers); i++) {
+        const struct perimeter_known_peer *peer = &perimeter->known_peers[i];
+        if (now < peer->forget_at) {
+            write_blob(&w, bytes_of_str(net_ip_format(&peer->host, text)));
+            write_u16(&w, peer->peer_port);
+        }
+    }
+    data_file_path(perimeter, PEERS_FILE, path);
+    if (!bytes_eq(buf_bytes(&file), buf_bytes(&perimeter->saved_peers)) &&
+        file_replace(path, buf_bytes(&file), options, NULL) == ERR_OK) {
+        buf_clear(&perimeter->saved_peers);
+        CHECK_OK(buf_append(&perimeter->saved_peers, buf_bytes(&file)));
+    }
+}
+
 /* Connections and registrations outlast a node's removal, on both sides. A removed node never
  * learns that the other nodes' instances have moved, so it does not forget their machines. */
 void perimeter_write_former_peers(struct perimeter *perimeter, bool is_removed, struct writer *plan)
@@ -343,13 +402,13 @@ void perimeter_write_former_peers(struct perimeter *perimeter, bool is_removed, 
     const clk_ns now = loop_now(perimeter->controller->loop);
     PERIMETER_MEMBERS_FOREACH(member, perimeter)
     {
-        if (self != NULL && are_on_different_machines(self, member)) {
-            perimeter->known_peers[member->tunnel.node] =
-                (struct perimeter_known_peer){member->host, member->tunnel.peer_port, CLK_NEVER};
+        if (self != NULL && member->host.len > 0 && are_on_different_machines(self, member)) {
+            remember_peer(perimeter, &member->host, member->tunnel.peer_port);
         }
     }
-    for (size_t id = 0; id < COUNT_OF(perimeter->known_peers); id++) {
-        struct perimeter_known_peer *peer = &perimeter->known_peers[id];
+    save_known_peers(perimeter, now);
+    for (size_t i = 0; i < COUNT_OF(perimeter->known_peers); i++) {
+        struct perimeter_known_peer *peer = &perimeter->known_peers[i];
         char text[NET_IP_TEXT_MAX];
         if (peer->host.len > 0 && now < peer->forget_at &&
             (is_removed || self == NULL || !has_member_at(perimeter, &peer->host))) {
@@ -357,6 +416,7 @@ void perimeter_write_former_peers(struct perimeter *perimeter, bool is_removed, 
                 is_removed ? CLK_NEVER : min_u64(peer->forget_at, now + FORMER_PEER_TIME);
             netplan_write_entry(plan, &(struct netplan_entry){
                                           .kind = NETPLAN_REPLACED,
+                                          .port = perimeter->can_have_backstop,
                                           .slot = peer->peer_port,
                                           .name = bytes_of_str(net_ip_format(&peer->host, text))});
         }

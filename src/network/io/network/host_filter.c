@@ -5,9 +5,10 @@
  * table only marks the packets that should pass, and this process adds fixed rules for the mark. It
  * leaves a firewall alone that has a rule for all "flv" interfaces, which is the operator's.
  *
- * The process stays root, because iptables-legacy needs that. Its only input is one bit:
+ * The process stays root, because iptables-legacy needs that. It therefore also keeps the rules of
+ * reload_guard.c. Its input contains no rule text:
  *
- *   router -> filter   is_needed u8
+ *   router -> filter   enum host_filter_request u8 | for HOST_FILTER_GUARD: entries of a plan
  *   filter -> router   is_reply u8 | text that says how to fix a firewall; empty if all are open */
 #include "file/file.h"
 #include "json_in/json_member.h"
@@ -31,6 +32,7 @@
 enum {
     CHECK_EVERY_MS = 1000,
     FULL_CHECK_EVERY = 60, /* checks; not every change shows in a generation or a size */
+    GUARD_RETRY_EVERY = 5, /* checks */
     LISTING_BYTES_MAX = 64 * 1024 * 1024,
     JSON_DEPTH_MAX = 64,
     NAME_BYTES = 32
@@ -46,6 +48,9 @@ struct host_filter {
     struct buf listing;
     struct buf guard; /* FORWARDING_TABLE as it was last seen */
     struct err_note problem;
+    struct buf reload_entries;
+    uint32_t checks_until_reload_guard;
+    bool has_reload_guard_failed;
 };
 
 static bool contains(struct bytes text, const char *part)
@@ -374,6 +379,47 @@ static void update_firewalls(struct host_filter *filter, bool is_requested)
     buf_done(&filter->listing);
 }
 
+static void renew_reload_guard(struct host_filter *filter)
+{
+    filter->has_reload_guard_failed =
+        !reload_guard_update(buf_bytes(&filter->reload_entries), filter->comment);
+    filter->checks_until_reload_guard =
+        filter->has_reload_guard_failed ? GUARD_RETRY_EVERY : FULL_CHECK_EVERY;
+}
+
+static bool has_reload_guard(const struct host_filter *filter)
+{
+    return filter->reload_entries.len > 0 || filter->has_reload_guard_failed;
+}
+
+static void serve_request(struct host_filter *filter, int router)
+{
+    uint8_t *request = mem_resize(NULL, ROUTER_BUFFER_BYTES);
+    const ssize_t got = recv(router, request, ROUTER_BUFFER_BYTES, 0);
+    if (got <= 0) {
+        _exit(0);
+    }
+    if (request[0] == HOST_FILTER_GUARD) {
+        buf_clear(&filter->reload_entries);
+        CHECK_OK(buf_append(&filter->reload_entries, bytes_of(request + 1, (size_t)got - 1)));
+        renew_reload_guard(filter);
+    } else {
+        filter->is_needed = request[0] == HOST_FILTER_OPEN;
+        update_firewalls(filter, true);
+    }
+    mem_free(request);
+}
+
+static void check_periodically(struct host_filter *filter)
+{
+    if (filter->is_needed) {
+        update_firewalls(filter, false);
+    }
+    if (has_reload_guard(filter) && --filter->checks_until_reload_guard == 0) {
+        renew_reload_guard(filter);
+    }
+}
+
 void host_filter_main(int router, uint32_t tag)
 {
     struct host_filter filter = {.is_needed = false};
@@ -382,17 +428,21 @@ void host_filter_main(int router, uint32_t tag)
     (void)snprintf(filter.comment, sizeof(filter.comment), NETPLAN_TABLE_FORMAT, tag);
     buf_init(&filter.listing, LISTING_BYTES_MAX);
     buf_init(&filter.guard, LISTING_BYTES_MAX);
+    buf_init(&filter.reload_entries, ROUTER_BUFFER_BYTES);
     for (;;) {
         char message[1 + ERR_NOTE_MAX] = "";
         struct pollfd request = {.fd = router, .events = POLLIN};
-        const bool is_requested = poll(&request, 1, filter.is_needed ? CHECK_EVERY_MS : -1) > 0;
-        if (is_requested && recv(router, message, 1, 0) != 1) {
-            _exit(0);
+        const bool has_rules = filter.is_needed || has_reload_guard(&filter);
+        const bool is_requested = poll(&request, 1, has_rules ? CHECK_EVERY_MS : -1) > 0;
+        if (is_requested) {
+            serve_request(&filter, router);
+        } else {
+            check_periodically(&filter);
         }
-        filter.is_needed = is_requested ? message[0] != 0 : filter.is_needed;
-        update_firewalls(&filter, is_requested);
+        const bool is_unguarded = filter.has_reload_guard_failed && filter.problem.text[0] == '\0';
         message[0] = (char)is_requested;
-        memcpy(message + 1, filter.problem.text, sizeof(filter.problem.text));
+        (void)snprintf(message + 1, ERR_NOTE_MAX, "%s",
+                       is_unguarded ? RELOAD_GUARD_FAILED : filter.problem.text);
         (void)send(router, message, sizeof(message), MSG_NOSIGNAL);
     }
 }

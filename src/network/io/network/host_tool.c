@@ -30,14 +30,18 @@ bool router_has_nft(void)
 
 static bool run_tool(const char *const *argv, struct bytes input, struct buf *output)
 {
-    static const char *const NO_VARIABLES[] = {NULL};
+    /* iptables-legacy fails if it cannot create its lock file, and the unit may make /run
+     * read-only. While that file does not exist, no program holds the lock. */
+    const char *const variables[] = {
+        access("/run/xtables.lock", F_OK) == 0 ? NULL : "XTABLES_LOCKFILE=/proc/self/environ",
+        NULL};
     char path[TOOL_PATH_MAX];
     if (!find_tool(argv[0], path)) {
         return false;
     }
     const struct program_options tool = {.argv = argv,
                                          .path = path,
-                                         .envp = NO_VARIABLES,
+                                         .envp = variables,
                                          .output = PROGRAM_DEV_NULL,
                                          .errors = PROGRAM_DEV_NULL};
     return program_run(tool, &input, output, NULL) == ERR_OK;

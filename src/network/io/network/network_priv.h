@@ -6,6 +6,7 @@
  *   client_address.c    showing a client's address to a container
  *   forwarding.c        turning IP forwarding on
  *   backstop.c          closing private ports while the nftables table is missing
+ *   reload_guard.c      dropping the outgoing packets of services during that time
  *   host_tool.c         running nft, iptables, ip and wg
  *   host_filter.c       the process that opens the machine's other firewalls
  *   router.c            the router's main loop, and its connection to the server
@@ -70,6 +71,16 @@ void sockets_abort_orphans_to(const struct net_addr *host, const struct netplan_
 /* ---- the machine's firewalls ----------------------------------------------------------------- */
 
 #define FORWARDING_TABLE "flotilla-forwarding"
+#define RELOAD_GUARD_FAILED                                                                        \
+    "a reload of the firewall can expose service traffic, because iptables-legacy is missing or "  \
+    "has failed: install iptables, and run \"modprobe -a iptable_security ip6table_security\""
+
+/* The first byte of a request to the process of host_filter.c. */
+enum host_filter_request {
+    HOST_FILTER_CLOSE,
+    HOST_FILTER_OPEN,
+    HOST_FILTER_GUARD
+};
 
 /* Runs a system program with `input`, and returns whether it succeeded. Only then is `output`,
  * which may be NULL, replaced with the program's output. */
@@ -77,6 +88,9 @@ bool host_tool_run(const char *const *argv, struct bytes input, struct buf *outp
 bool host_tool_load_nft(struct bytes script);
 /* Turns IP forwarding on unless it is on already, and then also loads FORWARDING_TABLE. */
 bool forwarding_enable(void);
+/* Replaces the rules that have `comment` with those for the result of netplan_copy_guard_entries.
+ * Returns false on failure. */
+bool reload_guard_update(struct bytes entries, const char *comment);
 /* Serves the router at the other end of a SOCK_SEQPACKET socket, until the router exits. */
 _Noreturn void host_filter_main(int router, uint32_t tag);
 
@@ -137,7 +151,9 @@ struct router_filter {
     struct router_fd_watch watch; /* closed if the router did not start as root */
     bool is_needed;               /* as last requested */
     bool is_pending;
-    uint32_t silent_ticks; /* while it is needed, the process sends a message every second */
+    bool is_guard_due;
+    struct buf guard_request; /* as last sent */
+    uint32_t silent_ticks;    /* while it is needed, the process sends a message every second */
     struct err_note problem;
 };
 

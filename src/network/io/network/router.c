@@ -1,8 +1,10 @@
 /* The main loop of the router process, and its connection to the server. See router.h. */
 #include "network/router.h"
 
+#include "bytes/buf_local.h"
 #include "loop/loop.h"
 #include "mem/mem.h"
+#include "netplan/netplan_guard.h"
 #include "network/network_priv.h"
 #include "process/owner.h"
 
@@ -59,7 +61,7 @@ static void apply_network_plan(struct router *router, struct bytes plan)
         router_processes_apply_plan(router);
         router_relay_resume(router);
         router_reset_apply_plan(router, plan);
-        router->firewall.is_due = true;
+        router->firewall.is_due = router->filter.is_guard_due = true;
     }
 }
 
@@ -133,10 +135,12 @@ static void reply_to_server(struct router *router)
     _Static_assert(1 + ERR_NOTE_MAX + UINT8_MAX <= ROUTER_REPLY_MAX, "all node IDs fit");
     char reply[ROUTER_REPLY_MAX];
     const char *fatal = router->is_rejected ? ROUTER_IS_OLDER : router->firewall.failure.text;
-    const char *lasting =
-        router->filter.problem.text[0] != '\0' ? router->filter.problem.text : router->failure.text;
-    const char *partial =
-        lasting[0] == '\0' && router->now < router->warning_until ? router->warning.text : lasting;
+    /* A missing guard may last, and must not hide the other warnings. */
+    const char *filter = router->filter.problem.text;
+    const bool is_blocked = filter[0] != '\0' && strcmp(filter, RELOAD_GUARD_FAILED) != 0;
+    const char *lasting = is_blocked ? filter : router->failure.text;
+    const char *minor = router->now < router->warning_until ? router->warning.text : filter;
+    const char *partial = lasting[0] != '\0' ? lasting : minor;
     const enum router_plan_result result = fatal[0] != '\0'     ? ROUTER_FAILED
                                            : partial[0] != '\0' ? ROUTER_PORT_FAILED
                                                                 : ROUTER_DONE;
@@ -223,8 +227,28 @@ static void update_filter(struct router *router)
     const bool is_needed = router->firewall.may_have_table && router->firewall.may_have_links;
     if (filter->watch.fd >= 0 && !filter->is_pending && filter->is_needed != is_needed) {
         filter->is_needed = is_needed;
-        filter->is_pending =
-            send(filter->watch.fd, &(uint8_t){filter->is_needed}, 1, MSG_NOSIGNAL) == 1;
+        const uint8_t request = is_needed ? HOST_FILTER_OPEN : HOST_FILTER_CLOSE;
+        filter->is_pending = send(filter->watch.fd, &request, 1, MSG_NOSIGNAL) == 1;
+    }
+}
+
+/* The guard drops the packets that the table has not marked, so it waits for the plan's table. */
+static void update_reload_guard(struct router *router)
+{
+    struct router_filter *filter = &router->filter;
+    if (!filter->is_guard_due || filter->watch.fd < 0 || filter->is_pending ||
+        router->firewall.child != 0 || router->firewall.failure.text[0] != '\0') {
+        return;
+    }
+    BUF_LOCAL(request, ROUTER_BUFFER_BYTES);
+    filter->is_guard_due = false;
+    CHECK_OK(buf_append(&request, bytes_of(&(uint8_t){HOST_FILTER_GUARD}, 1)));
+    if (netplan_copy_guard_entries(buf_bytes(&router->plan), &request) == ERR_OK &&
+        !bytes_eq(buf_bytes(&request), buf_bytes(&filter->guard_request)) &&
+        send(filter->watch.fd, request.data, request.len, MSG_NOSIGNAL) > 0) {
+        filter->is_pending = true;
+        buf_clear(&filter->guard_request);
+        CHECK_OK(buf_append(&filter->guard_request, buf_bytes(&request)));
     }
 }
 
@@ -334,6 +358,7 @@ static void handle_next_event(struct router *router)
         watch->on_ready(router, watch);
     }
     router_firewall_update(router);
+    update_reload_guard(router);
     update_filter(router);
     if (router->owes_reply && router->firewall.child == 0 && !router->filter.is_pending &&
         router->filter.silent_ticks < FILTER_SILENT_TICKS) {
@@ -351,6 +376,7 @@ void router_main(int listener, int home, uid_t owner, gid_t group)
     router->server.fd = -1;
     buf_init(&router->arriving, NETPLAN_BYTES_MAX);
     buf_init(&router->plan, NETPLAN_BYTES_MAX);
+    buf_init(&router->filter.guard_request, ROUTER_BUFFER_BYTES);
     buf_init(&router->calls.callers, NETPLAN_BYTES_MAX);
     router_tunnel_init(router);
     list_init(&router->replaced_instances);

@@ -195,10 +195,15 @@ bool netplan_has_links(struct bytes plan)
 
 bool netplan_has_backstop(struct bytes plan)
 {
-    struct netplan_entry entry;
-    return (netplan_find_entry(plan, NETPLAN_FIREWALL, &entry) && entry.port == 1) ||
-           (netplan_find_entry(plan, NETPLAN_TUNNEL, &entry) &&
-            netplan_tunnel_end_of(&entry).has_backstop);
+    struct reader r = reader_of(plan);
+    for (struct netplan_entry entry; netplan_read_entry(&r, &entry);) {
+        if (((entry.kind == NETPLAN_FIREWALL || netplan_is_former_peer(&entry)) &&
+             entry.port == 1) ||
+            (entry.kind == NETPLAN_TUNNEL && netplan_tunnel_end_of(&entry).has_backstop)) {
+            return true;
+        }
+    }
+    return false;
 }
 
 bool netplan_is_former_peer(const struct netplan_entry *entry)

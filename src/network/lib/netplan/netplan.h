@@ -247,7 +247,8 @@ static inline size_t netplan_target_count(struct bytes targets)
 }
 
 /* True if `name` is the address of a machine that has left the tunnel with a removed node, and
- * `slot` its peer port. Older routers ignore such an entry, but would reject a new kind. */
+ * `slot` its peer port. `port` is 1 if the node has a backstop. Older routers ignore such an entry,
+ * but would reject a new kind. */
 bool netplan_is_former_peer(const struct netplan_entry *entry);
 /* Returns the target at `index`, which must be below netplan_target_count. */
 struct netplan_endpoint netplan_target_at(struct bytes targets, size_t index);

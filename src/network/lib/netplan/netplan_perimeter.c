@@ -8,8 +8,11 @@
  * table exempts those about the machine's other traffic (ADR 0194).
  *
  * Sources: nft(8), ip-rule(8), wg(8). */
+#include "netplan/netplan_guard.h"
 #include "netplan/netplan_priv.h"
 #include "text/text.h"
+
+#include <stdio.h>
 
 #define LINK "\"" NETPLAN_TUNNEL_LINK_NAME "\""
 /* The bit of the connection's and the packet's mark that leads replies back into the tunnel. */
@@ -256,6 +259,104 @@ static enum err write_former_peers(struct bytes plan, const struct netplan_entry
         range->port, range->slot);
 }
 
+/* ---- the reload guard ------------------------------------------------------------------------ */
+
+static bool is_or_was_peer(const struct netplan_entry *entry)
+{
+    return entry->kind == NETPLAN_TUNNEL_PEER || netplan_is_former_peer(entry);
+}
+
+/* Marks at least the packets that the guard selects, just before its table at priority 50. */
+static enum err write_guard_marks(struct bytes plan, const struct netplan_entry *range,
+                                  struct buf *to)
+{
+    struct reader r = reader_of(plan);
+    TRY(buf_printf(to,
+                   "chain guard_forward { type filter hook forward priority 49;\n" IS_TUNNELED
+                   "goto checked\n}\n"
+                   "chain guard_output { type filter hook output priority 49;\n" IS_TUNNELED
+                   "goto checked\n"
+                   "tcp flags & (syn | ack) == syn | ack meta skuid %u-%u goto checked\n",
+                   NETPLAN_USERS_FIRST, NETPLAN_USERS_FIRST + NETPLAN_USERS_COUNT - 1));
+    for (struct netplan_entry entry; netplan_read_entry(&r, &entry);) {
+        if (is_or_was_peer(&entry)) {
+            TRY(buf_printf(
+                to, "%s daddr %.*s meta l4proto { tcp, udp } th dport %u-%u goto checked\n",
+                family_of(entry.name), BYTES_PRINT(entry.name), range->port, range->slot));
+        }
+    }
+    return buf_printf(to, "}\n");
+}
+
+enum err netplan_copy_guard_entries(struct bytes plan, struct buf *to)
+{
+    struct tunnel tunnel;
+    const bool has_backstop = netplan_has_backstop(plan);
+    const bool is_encrypted = find_tunnel(plan, &tunnel) && tunnel.own.is_active;
+    struct reader r = reader_of(plan);
+    struct writer w = writer_of(to);
+    for (struct netplan_entry entry; has_backstop && netplan_read_entry(&r, &entry);) {
+        if ((entry.kind == NETPLAN_PORT_RANGE && entry.address == 0) ||
+            (entry.kind == NETPLAN_FIREWALL && entry.slot == 1) ||
+            (entry.kind == NETPLAN_TUNNEL_PEER && is_encrypted) || netplan_is_former_peer(&entry)) {
+            netplan_write_entry(&w, &entry);
+        }
+    }
+    return w.err;
+}
+
+#define NOT_TO_TUNNEL "! -o " NETPLAN_TUNNEL_LINK_NAME " "
+#define WAS_TUNNELED  "-m connmark --mark " REPLY_MARK "/" REPLY_MARK " "
+
+/* A member has these rules too, because it may be removed while the table is missing. WireGuard's
+ * own datagrams pass, since they then carry the ICMP errors about other programs' packets. */
+static enum err write_guard_of_peer(const struct netplan_entry *peer,
+                                    const struct netplan_entry *range, const char *drop,
+                                    struct buf *to)
+{
+    TRY(buf_printf(to, "-I OUTPUT " NOT_TO_TUNNEL "-d %.*s -p tcp --dport %u:%u %s",
+                   BYTES_PRINT(peer->name), range->port, range->slot, drop));
+    return buf_printf(
+        to, "-I OUTPUT " NOT_TO_TUNNEL "-d %.*s -p udp -m udp --dport %u:%u -m udp ! --dport %u %s",
+        BYTES_PRINT(peer->name), range->port, range->slot,
+        peer->kind == NETPLAN_TUNNEL_PEER ? peer->port : 0U, drop);
+}
+
+/* The guard keeps connection tracking active without the table. The rule for INPUT prevents that a
+ * container's new connection is tracked without its translation, which could not be added later. */
+enum err netplan_write_guard_rules(struct bytes entries, bool is_v6, const char *comment,
+                                   struct buf *to)
+{
+    struct reader r = reader_of(entries);
+    struct netplan_entry range;
+    bool has_peers = false;
+    char drop[128];
+    if (!netplan_find_entry(entries, NETPLAN_PORT_RANGE, &range)) {
+        return ERR_OK;
+    }
+    (void)snprintf(drop, sizeof(drop), "-m mark --mark 0/%u -m comment --comment %s -j DROP\n",
+                   NETPLAN_CHECKED_MARK, comment);
+    for (struct netplan_entry entry; netplan_read_entry(&r, &entry);) {
+        if (is_or_was_peer(&entry) && (strcmp(family_of(entry.name), "ip6") == 0) == is_v6) {
+            has_peers = true;
+            TRY(write_guard_of_peer(&entry, &range, drop, to));
+        }
+    }
+    if (has_peers) {
+        TRY(buf_printf(to, "-I OUTPUT " NOT_TO_TUNNEL WAS_TUNNELED "%s", drop));
+        TRY(buf_printf(to, "-I FORWARD " NOT_TO_TUNNEL WAS_TUNNELED "%s", drop));
+        TRY(is_v6 ? ERR_OK : buf_printf(to, "-I INPUT -s 10.213.0.0/16 %s", drop));
+    }
+    if (!netplan_has_kind(entries, NETPLAN_FIREWALL)) {
+        return ERR_OK;
+    }
+    return buf_printf(
+        to, "-I OUTPUT ! -o lo -p tcp --tcp-flags SYN,ACK SYN,ACK -m owner --uid-owner %u-%u %s",
+        NETPLAN_USERS_FIRST, NETPLAN_USERS_FIRST + NETPLAN_USERS_COUNT - 1, drop);
+}
+
+/* ---- the table, the link and the routes ------------------------------------------------------ */
+
 enum err netplan_write_perimeter_chains(struct bytes plan, struct buf *to)
 {
     struct netplan_entry firewall;
@@ -267,7 +368,10 @@ enum err netplan_write_perimeter_chains(struct bytes plan, struct buf *to)
     if (netplan_find_entry(plan, NETPLAN_FIREWALL, &firewall)) {
         TRY(write_firewall(plan, &firewall, &range, to));
     }
-    TRY(netplan_has_backstop(plan) ? write_backstop_marks(plan, &range, to) : ERR_OK);
+    if (netplan_has_backstop(plan)) {
+        TRY(write_backstop_marks(plan, &range, to));
+        TRY(write_guard_marks(plan, &range, to));
+    }
     TRY(write_former_peers(plan, &range, to));
     return find_tunnel(plan, &tunnel) ? write_tunnel_chains(plan, &tunnel, to) : ERR_OK;
 }
