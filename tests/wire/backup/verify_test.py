@@ -31,6 +31,13 @@ db.executemany("insert into t values (?)", [(os.urandom(100),) for _ in range(20
 db.commit()
 db.close()
 """
+BACK_UP_BEFORE_MARK = f"""#!/bin/sh
+case "$*" in *' verified')
+    rm "$0"
+    flotilla offsite backup {KEY} --keep 1 >&2
+esac
+exec /usr/bin/restic "$@"
+"""
 story = contextlib.ExitStack()
 sites: list[Site] = []
 
@@ -97,6 +104,13 @@ def lack_of_space_means_not_verified() -> None:
     check(verification_of(site, "notes")["result"] == "not_verified", verification_of(site, "notes"))
 
 
+def a_backup_that_expires_during_its_verification_gives_way_to_the_newest() -> None:
+    site = sites[0]
+    site.sh("mkdir -p ../bin && cat >../bin/restic && chmod +x ../bin/restic", given=BACK_UP_BEFORE_MARK)
+    expect(site.sh(f"PATH=/var/lib/bin:$PATH flotilla backups verify --key {KEY}"), "no longer lists", "volume notes: passed")
+    expect(site.flotilla(f"backups list --key {KEY}"), verification_of(site, "notes")["id"])
+
+
 def a_corrupt_sqlite_file_fails_and_the_backup_that_passed_is_kept() -> None:
     site = sites[0]
     expect(verify(site, "notes", 0), "volume notes: passed")
@@ -117,4 +131,5 @@ def run_story(cases: list[Callable[[], str | None]]) -> int:
 
 if __name__ == "__main__":
     sys.exit(run_story([a_dump_is_loaded_beside_the_real_database_and_fails_with_its_own_error, lack_of_space_means_not_verified,
+                        a_backup_that_expires_during_its_verification_gives_way_to_the_newest,
                         a_corrupt_sqlite_file_fails_and_the_backup_that_passed_is_kept]))

@@ -187,7 +187,10 @@ static enum verification_result verify_capturing_errors(struct verification *v,
     return result;
 }
 
-static int verify_volume(struct offsite_command_context *o, const json_t *volume)
+/* Retention keeps a backup only once it has its mark. If newer backups have displaced it before
+ * that, nothing is recorded, and `*ret_has_expired` is set. */
+static int verify_one_backup(struct offsite_command_context *o, const json_t *volume,
+                             bool *ret_has_expired)
 {
     static const char *const RECORDED[] = {"passed", "not_verified", "failed"};
     static const char *const PRINTED[] = {"passed", "not verified", "failed"};
@@ -201,6 +204,11 @@ static int verify_volume(struct offsite_command_context *o, const json_t *volume
     const bool is_marked = result != VERIFICATION_NOT_VERIFIED &&
                            mark_between_backups(&v, result == VERIFICATION_PASSED) == CLIENT_OK;
     const int code = is_marked && result == VERIFICATION_PASSED ? CLIENT_OK : CLIENT_FAILED;
+    *ret_has_expired = code == CLIENT_OK && !is_backup_listed(&v);
+    if (*ret_has_expired) {
+        offsite_print("volume %s: the repository no longer lists backup %s", v.name, v.id);
+        return CLIENT_FAILED;
+    }
     offsite_print("volume %s: %s%s%s", v.name, PRINTED[result], reason[0] != '\0' ? ": " : "",
                   reason);
     const json_t *last = json_object_get(json_object_get(volume, "backup"), "verification");
@@ -215,6 +223,14 @@ static int verify_volume(struct offsite_command_context *o, const json_t *volume
         offsite_record_verification(o, v.name, time, v.id, RECORDED[result], reason);
     }
     return code;
+}
+
+static int verify_volume(struct offsite_command_context *o, const json_t *volume)
+{
+    bool has_expired = false;
+    const int code = verify_one_backup(o, volume, &has_expired);
+    return has_expired && o->options->backup == NULL ? verify_one_backup(o, volume, &has_expired)
+                                                     : code;
 }
 
 static void add_volumes_with_backups(const json_t *volumes, json_t *names)
