@@ -62,5 +62,29 @@ def the_old_process_sends_no_request_to_a_stopped_instance() -> None:
         fleet.wait_ready("web", 1, lambda instance: instance["release"] == 2)
 
 
+def the_old_process_notices_a_guard_that_moves_to_another_service() -> None:
+    with fleet_rig.Fleet(PROGRAM, 1, lambda number: {"drain": "10m"}) as fleet, contextlib.ExitStack() as stack:
+        node = fleet.nodes[0]
+
+        def deploy(name: str, number: int, paths: list[str]) -> None:
+            fleet.deploy(name, route=f"{name}.example", private_paths=paths, rollout={**fleet_rig.AT_ONCE, "order": "stop-first"})
+            fleet.wait_ready(name, 1, lambda instance: instance["release"] == number)
+            wait_until("the route", lambda: rig.ask(node.gateway, "GET", "/admin", b"", {"Host": f"{name}.example"}).status == (404 if paths else 200), 60)
+
+        check(rig.ask(node.http, "PUT", "/v1/flotilla/gateway", '{"defaults": {"header_timeout": "5m"}}').status == 200, "the timeout is not set")
+        deploy("first", 1, ["/admin"])
+        deploy("second", 1, [])
+        connection = stack.enter_context(socket.create_connection(("127.0.0.1", node.gateway), timeout=90))
+        status_after(connection, REQUEST)  # the old process has accepted the connection
+        connection.sendall(b"GET /admin HTTP/1.1\r\nHost: second.example\r\n")
+        old, node.process = node.process, None
+        stack.callback(old.kill)
+        node.start(take_over="true")
+        wait_until("the take-over", lambda: "upgrade_done" in node.log(), 60)
+        deploy("first", 2, [])
+        deploy("second", 2, ["/admin"])
+        check(status_after(connection, b"\r\n") != 200, "the old process serves the private path")
+
+
 if __name__ == "__main__":
-    sys.exit(rig.run_cases([the_old_process_sends_no_request_to_a_stopped_instance]))
+    sys.exit(rig.run_cases([the_old_process_sends_no_request_to_a_stopped_instance, the_old_process_notices_a_guard_that_moves_to_another_service]))

@@ -56,10 +56,11 @@ uint32_t gateway_feed_digest_guards(const struct traffic_table *table)
     uint32_t digest = (uint32_t)traffic_table_version(table);
     for (uint32_t i = 0; i < traffic_table_rules(table); i++) {
         const struct route *route = &traffic_table_rule(table, i)->route;
-        digest += route->auth.len > 0 ? crc32c(0, route->auth.data, route->auth.len) : 0;
+        const uint32_t id = crc32c(0, route->id.data, route->id.len);
+        digest += route->auth.len > 0 ? crc32c(id, route->auth.data, route->auth.len) : 0;
         for (uint32_t k = 0; k < route->private_paths.count; k++) {
             const struct bytes path = route->private_paths.at[k].name;
-            digest += crc32c(0, path.data, path.len);
+            digest += crc32c(id, path.data, path.len);
         }
     }
     return digest;
