@@ -62,7 +62,7 @@ def a_running_cluster_switches_to_the_kernels_wireguard() -> None:
         os.chown(root / "secret", OWNER, OWNER)
         try:
             cluster.found()
-            wait_until("the cluster has its feature version", lambda: "5 of" in first.on(machines.PROGRAM, "members", "level"), LIMIT_S, 1)
+            wait_until("the cluster has its feature version", lambda: "6 of" in first.on(machines.PROGRAM, "members", "level"), LIMIT_S, 1)
             deploy(cluster, "pages", 2, protocol="http", port=80, run=f"exec python3 -m http.server --bind $HOST --directory {root} $PORT")
             deploy(cluster, "caller", 1, listen="none", run="exec sleep 3000")
             check(b"eavesdroppers" in capture_call(first), "the capture cannot see clear text")

@@ -376,7 +376,10 @@ def private_ports_stay_closed_while_the_firewall_is_flushed_and_nothing_can_rest
             print(file=late.stdin, flush=True)
             equal(first_line(late), "listening")
             equal([port for port in (*ports, 39099) if visitor_connects(first, port)], [])
+            first.run("nft", "add table ip other; add chain ip other in { type filter hook input priority 0; }; add rule ip other in "
+                             f"ip saddr {VISITOR} ct mark set 0xff")
             socket.create_connection((first.public, 22), 30).close()
+            first.run("nft", "delete table ip other")
             first.run("nsenter", "--net", "--target", container, "bash", "-c", "echo private >/dev/udp/248.99.0.1/7")
         site.wait_healthy()
         wait_until("calls work again", lambda: one_connection_reaches_every_instance("http://api", None), 60, 0.2)
@@ -394,6 +397,22 @@ def a_program_that_is_not_deployed_responds_in_the_tunnel_after_a_flush() -> Non
                 has(first.run("python3", "-c", READ_LINE, second.public, 22), "SSH")
             equal(first_line(client), "private")
         site.wait_healthy()
+
+
+def a_process_that_names_its_user_calls_through_the_tunnel() -> None:
+    first, second, _ = site.machines
+    first.sh("echo 'run-as: daemon,root' >>/etc/flotilla/flotilla.yaml; systemctl restart flotilla")
+    site.wait_healthy()
+    send = f"bash -c 'echo private >/dev/udp/{second.public}/8125; echo private >/dev/tcp/{second.public}/8125; true'"
+    for user, warning in ("daemon", "undeclared port of named"), ("root", "named runs as root"):
+        site.deploy("named", user=user, listen="none", run="exec sleep 999", place=on(1), stop=QUICK_STOP)
+        if user == "daemon":
+            with nothing_leaves_in_clear_text():
+                site.flotilla("exec", "named", "--", "sh", "-c", send)
+                first.sh(f"setpriv --reuid=flotilla {send}")
+        wait_until("the node warns", lambda: warning in site.flotilla("ps", expected=None), 120, 0.5)
+    site.flotilla("remove", "named", "--yes")
+    wait_until("the warning ends", lambda: "named" not in site.flotilla("ps", expected=None), 120, 0.5)
 
 
 def a_node_warns_while_it_cannot_guard_a_reload() -> None:
@@ -570,6 +589,7 @@ if __name__ == "__main__":
         containers_form_a_redis_cluster_under_their_own_host_names, errors_about_the_packets_of_services_stay_in_the_tunnel,
         private_ports_stay_closed_while_the_firewall_is_flushed_and_nothing_can_restore_it, a_saved_ruleset_loads_and_its_outdated_rules_are_replaced,
         a_program_that_is_not_deployed_responds_in_the_tunnel_after_a_flush, a_node_warns_while_it_cannot_guard_a_reload,
+        a_process_that_names_its_user_calls_through_the_tunnel,
         rotating_the_cluster_secret_replaces_the_keys_of_the_tunnel, an_undeclared_port_is_closed, a_long_list_of_clients_passes_the_firewall,
         a_capture_between_the_machines_has_no_clear_text, a_broken_tunnel_is_a_problem_and_nothing_falls_back_to_clear_text,
         an_unencrypted_cluster_switches_without_an_outage, calls_continue_with_a_machine_down_and_after_its_return,

@@ -325,6 +325,14 @@ static bool list_container_ports(struct supervised_instance *it, size_t listed)
     return fits;
 }
 
+static void update_user_warning(const struct supervised_instance *it)
+{
+    const struct supervisor_network *network = it->supervisor->network;
+    if (it->manifest.user.len > 0 && network != NULL && network->has_perimeter) {
+        supervisor_schedule_offer(it->supervisor);
+    }
+}
+
 void supervised_network_release(struct supervised_instance *it)
 {
     for (size_t i = 0; it->held != NULL && i < it->memo.mapped_count; i++) {
@@ -332,6 +340,7 @@ void supervised_network_release(struct supervised_instance *it)
     }
     mem_free(it->held);
     it->held = NULL;
+    update_user_warning(it);
     if (it->memo.mapped_count > 0 || it->manifest.needs.count > 0 ||
         supervised_hosts_file_id(it) != 0) {
         supervisor_schedule_network_plan(it->supervisor);
@@ -423,6 +432,7 @@ bool supervised_network_prepare(struct supervised_instance *it, size_t listed)
     if (it->awaited_plan == 0) {
         it->memo.has_own_call_ports = node_level(it->supervisor->controller.node) >= LEVEL_FIFTH;
         network->has_nft = router_has_nft();
+        update_user_warning(it);
     }
     const bool is_guarded = perimeter_is_required(network->perimeter);
     bool needs_router = is_container || is_guarded || network->planned == 0 ||

@@ -9,9 +9,14 @@
 #include "node/node_ext.h"
 #include "service_names/service_names.h"
 #include "setting/setting.h"
+#include "shim/spawner.h"
 #include "supervisor/supervisor_network.h"
 #include "text/text.h"
 #include "text/url.h"
+
+#include <limits.h>
+#include <pwd.h>
+#include <unistd.h>
 
 /* An instance that gets the connections of the service that is being planned. */
 struct service_backend {
@@ -612,12 +617,33 @@ static enum err plan_remote_nodes(struct network_plan_builder *p)
 
 /* ---- the whole plan -------------------------------------------------------------------------- */
 
+/* Lists the users of --run-as for the tunnel, as callers without a name. The list does not follow
+ * the instances, because the removal of a routing rule interrupts all service traffic. */
+static void plan_run_as_users(struct network_plan_builder *p)
+{
+    struct bytes users = bytes_of_str(p->supervisor->deps.spawner->users);
+    for (struct bytes user; text_next_item(&users, &user);) {
+        char name[LOGIN_NAME_MAX];
+        char texts[4096];
+        struct passwd entry;
+        struct passwd *found = NULL;
+        if (netplan_has_kind(buf_bytes(p->plan.to), NETPLAN_TUNNEL) &&
+            bytes_to_cstr(user, name, sizeof(name)) == ERR_OK &&
+            getpwnam_r(name, &entry, texts, sizeof(texts), &found) == 0 && found != NULL &&
+            found->pw_uid != geteuid()) {
+            netplan_write_entry(&p->plan, &(struct netplan_entry){.kind = NETPLAN_CALLER,
+                                                                  .address = found->pw_uid});
+        }
+    }
+}
+
 /* A router that has rejected the perimeter's entries does not get them again. */
 static enum err plan_perimeter(struct network_plan_builder *p)
 {
     const struct supervisor *s = p->supervisor;
     const size_t before = p->plan.to->len;
     TRY(perimeter_write_plan(s->network->perimeter, p->txn, s->removal.is_removed, &p->plan));
+    plan_run_as_users(p);
     s->network->has_perimeter = p->plan.to->len > before;
     if (s->network->has_older_router) {
         p->plan.to->len = before;

@@ -263,6 +263,40 @@ void supervised_queue_report(struct supervised_instance *it)
     schedule_reports(it->supervisor, 0);
 }
 
+/* Returns the router's warning, or else names a service that the perimeter cannot tell from the
+ * machine's other programs. */
+static struct err_note describe_network(const struct supervisor *s)
+{
+    struct err_note note = s->network->warning;
+    const char *first = NULL;
+    if (note.text[0] != '\0') {
+        return note;
+    }
+    MAP_FOREACH (node, &s->instances) {
+        const struct supervised_instance *it =
+            CONTAINER_OF(node, struct supervised_instance, by_key);
+        if (it->lifecycle.manifest == NULL || it->manifest.user.len == 0) {
+            continue;
+        }
+        first = first != NULL ? first : it->key.name;
+        if (bytes_eq_str(it->manifest.user, "root") &&
+            netplan_has_kind(buf_bytes(&s->network->plan), NETPLAN_TUNNEL)) {
+            (void)err_note_set(&note, ERR_OK,
+                               "%s runs as root, so its direct connections to ports outside "
+                               "--fleet-ports are not encrypted: remove \"user\"",
+                               it->key.name);
+            return note;
+        }
+    }
+    if (first != NULL && s->cfg.perimeter.firewall == PERIMETER_ALL_PORTS) {
+        (void)err_note_set(&note, ERR_OK,
+                           "the firewall closes an undeclared port of %s only about a second after "
+                           "it opens: remove \"user\"",
+                           first);
+    }
+    return note;
+}
+
 /* ---- the node's resource offer --------------------------------------------------------------- */
 
 static void encode_resource_offer(const struct supervisor *s, struct buf *to)
@@ -308,7 +342,8 @@ static void encode_resource_offer(const struct supervisor *s, struct buf *to)
     const struct bytes shim_warning =
         s->shims != NULL ? shims_missing_features_warning(s->shims) : BYTES_LITERAL("");
     const char *gap = *s->deps.isolation_gap;
-    const char *network = s->network->warning.text;
+    const struct err_note network_warning = describe_network(s);
+    const char *network = network_warning.text;
     (void)snprintf(warning, sizeof(warning), "%.*s%s%s%s%s", BYTES_PRINT(shim_warning),
                    shim_warning.len > 0 && network[0] != '\0' ? "; " : "", network,
                    gap[0] != '\0' ? FLEET_NOT_ISOLATED : "", gap);

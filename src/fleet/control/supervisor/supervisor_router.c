@@ -753,6 +753,7 @@ void supervisor_network_close(struct supervisor *s)
     perimeter_close(network->perimeter);
     disconnect_router(network);
     loop_timer_cancel(s->controller.loop, &network->timer);
+    loop_timer_cancel(s->controller.loop, &s->offer_timer); /* set again by freed instances */
     buf_done(&network->stable_ports);
     buf_done(&network->plan);
     buf_done(&network->planned_ports);

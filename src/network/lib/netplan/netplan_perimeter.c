@@ -147,6 +147,13 @@ static bool next_peer(struct reader *r, struct netplan_tunnel_end *ret_peer)
     return false;
 }
 
+/* True for a user that service files may name. Root's traffic, such as ssh, must not depend on the
+ * tunnel. */
+static bool is_run_as_user(const struct netplan_entry *entry)
+{
+    return entry->kind == NETPLAN_CALLER && entry->name.len == 0 && entry->address != 0;
+}
+
 /* Whatever responds to a packet from the tunnel goes back into the tunnel: a reply, a reset or an
  * ICMP error, from this machine or forwarded by it.
  *
@@ -181,8 +188,10 @@ static const char REPLY_RULES[] =
 /* clang-format on */
 
 /* `from_peer` and `to_peer` get the packets of members that are outside the tunnel. */
-static enum err write_active_tunnel_chains(const struct tunnel *t, struct buf *to)
+static enum err write_active_tunnel_chains(struct bytes plan, const struct tunnel *t,
+                                           struct buf *to)
 {
+    struct reader r = reader_of(plan);
     const struct netplan_entry *range = &t->range;
     TRY(buf_printf(to,
                    "chain from_peer {\nct direction reply accept\nudp dport %u accept\n"
@@ -196,6 +205,12 @@ static enum err write_active_tunnel_chains(const struct tunnel *t, struct buf *t
                    t->own.peer_port, t->own.port, range->port, range->slot, range->port,
                    range->slot, NETPLAN_USERS_FIRST,
                    NETPLAN_USERS_FIRST + NETPLAN_USERS_COUNT - 1));
+    for (struct netplan_entry entry; netplan_read_entry(&r, &entry);) {
+        if (is_run_as_user(&entry)) {
+            TRY(buf_printf(to, "chain to_peer {\nct direction original meta skuid %u drop\n}\n",
+                           entry.address));
+        }
+    }
     /* Another firewall may allow these packets only on the machine's real interface. */
     TRY(buf_printf(to,
                    "chain tunnel_marks {\niifname " LINK " ct state established,related " SET_MARK
@@ -228,7 +243,7 @@ static enum err write_tunnel_chains(struct bytes plan, const struct tunnel *t, s
         TRY(buf_printf(to, "chain tunnel_marks {\n%s saddr %s udp dport { %u, %u } " SET_MARK "}\n",
                        family, peer.address, t->own.port, t->own.probe_port));
     }
-    return t->own.is_active ? write_active_tunnel_chains(t, to) : ERR_OK;
+    return t->own.is_active ? write_active_tunnel_chains(plan, t, to) : ERR_OK;
 }
 
 /* Ends the connections that have lost their tunnel, and refuses new ones to instances there. Root
@@ -272,6 +287,8 @@ static enum err write_guard_marks(struct bytes plan, const struct netplan_entry 
 {
     struct reader r = reader_of(plan);
     TRY(buf_printf(to,
+                   "chain guard_input { type filter hook input priority 49;\n"
+                   "ip saddr 10.213.0.0/16 goto checked\n}\n"
                    "chain guard_forward { type filter hook forward priority 49;\n" IS_TUNNELED
                    "goto checked\n}\n"
                    "chain guard_output { type filter hook output priority 49;\n" IS_TUNNELED
@@ -314,6 +331,10 @@ static enum err write_guard_of_peer(const struct netplan_entry *peer,
                                     const struct netplan_entry *range, const char *drop,
                                     struct buf *to)
 {
+    TRY(buf_printf(to, "-I OUTPUT " NOT_TO_TUNNEL "-d %.*s " WAS_TUNNELED "%s",
+                   BYTES_PRINT(peer->name), drop));
+    TRY(buf_printf(to, "-I FORWARD " NOT_TO_TUNNEL "-d %.*s " WAS_TUNNELED "%s",
+                   BYTES_PRINT(peer->name), drop));
     TRY(buf_printf(to, "-I OUTPUT " NOT_TO_TUNNEL "-d %.*s -p tcp --dport %u:%u %s",
                    BYTES_PRINT(peer->name), range->port, range->slot, drop));
     return buf_printf(
@@ -342,10 +363,8 @@ enum err netplan_write_guard_rules(struct bytes entries, bool is_v6, const char 
             TRY(write_guard_of_peer(&entry, &range, drop, to));
         }
     }
-    if (has_peers) {
-        TRY(buf_printf(to, "-I OUTPUT " NOT_TO_TUNNEL WAS_TUNNELED "%s", drop));
-        TRY(buf_printf(to, "-I FORWARD " NOT_TO_TUNNEL WAS_TUNNELED "%s", drop));
-        TRY(is_v6 ? ERR_OK : buf_printf(to, "-I INPUT -s 10.213.0.0/16 %s", drop));
+    if (has_peers && !is_v6) {
+        TRY(buf_printf(to, "-I INPUT -s 10.213.0.0/16 %s", drop));
     }
     if (!netplan_has_kind(entries, NETPLAN_FIREWALL)) {
         return ERR_OK;
@@ -383,7 +402,8 @@ enum err netplan_copy_tunnel_entries(struct bytes plan, struct buf *to)
     struct writer w = writer_of(to);
     for (struct netplan_entry entry; has_tunnel && netplan_read_entry(&r, &entry);) {
         if ((entry.kind == NETPLAN_PORT_RANGE && entry.address == 0) ||
-            entry.kind == NETPLAN_TUNNEL || entry.kind == NETPLAN_TUNNEL_PEER) {
+            entry.kind == NETPLAN_TUNNEL || entry.kind == NETPLAN_TUNNEL_PEER ||
+            is_run_as_user(&entry)) {
             netplan_write_entry(&w, &entry);
         }
     }
@@ -449,6 +469,22 @@ static enum err write_service_rules(const struct tunnel *t, uint32_t owner, stru
                       owner);
 }
 
+/* Covers the processes with the key `user`. The server's user keeps the lowest UDP ports outside
+ * the tunnel, because the node needs them to resolve its peers and to measure the MTU. */
+static enum err write_named_user_rules(struct bytes plan, uint32_t owner, struct buf *to)
+{
+    struct reader r = reader_of(plan);
+    if (owner != 0) {
+        TRY(buf_printf(to, TUNNEL_RULE UDP " dport 54-65534 uidrange %u-%u\n", owner, owner));
+    }
+    for (struct netplan_entry entry; netplan_read_entry(&r, &entry);) {
+        if (is_run_as_user(&entry)) {
+            TRY(buf_printf(to, TUNNEL_RULE "uidrange %u-%u\n", entry.address, entry.address));
+        }
+    }
+    return ERR_OK;
+}
+
 enum err netplan_write_routing_rules(struct bytes plan, uint32_t owner, struct buf *to)
 {
     struct reader r = reader_of(plan);
@@ -467,7 +503,11 @@ enum err netplan_write_routing_rules(struct bytes plan, uint32_t owner, struct b
         }
     }
     TRY(buf_printf(to, TUNNEL_RULE UDP " sport %u\n", t.own.probe_port));
-    return t.own.is_active ? write_service_rules(&t, owner, to) : ERR_OK;
+    if (!t.own.is_active) {
+        return ERR_OK;
+    }
+    TRY(write_service_rules(&t, owner, to));
+    return write_named_user_rules(plan, owner, to);
 }
 
 static bool has_peer_at(struct bytes plan, const char *address)
