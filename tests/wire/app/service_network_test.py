@@ -535,6 +535,19 @@ def the_tunnel_outlasts_a_reload_while_a_members_name_does_not_resolve() -> None
     equal(first.run("cat", "/sys/class/net/flotilla-wg/ifindex"), link)
 
 
+def an_outdated_router_stays_until_the_new_server_has_a_plan() -> None:
+    """The server cannot plan while its own name, which the previous case has set, does not resolve."""
+    first = site.machines[0]
+    del site.dns.names["one.example"]
+    first.sh("cd /var/lib/flotilla; rm member-addresses; : >shims/router.lock; systemctl reload flotilla")
+    site.wait_healthy()
+    wait_until("the server reports that it cannot plan", lambda: "tunnel_failed" in problems(), 90, 0.5)
+    is_replaced = "router_replaced" in first.log()
+    site.dns.names["one.example"] = [first.public]
+    check(not is_replaced, "the router was replaced without a plan")
+    site.flotilla("job", "run", "report")
+
+
 def calls_continue_with_a_machine_down_and_after_its_return() -> None:
     third = site.machines[2]
 
@@ -593,4 +606,5 @@ if __name__ == "__main__":
         rotating_the_cluster_secret_replaces_the_keys_of_the_tunnel, an_undeclared_port_is_closed, a_long_list_of_clients_passes_the_firewall,
         a_capture_between_the_machines_has_no_clear_text, a_broken_tunnel_is_a_problem_and_nothing_falls_back_to_clear_text,
         an_unencrypted_cluster_switches_without_an_outage, calls_continue_with_a_machine_down_and_after_its_return,
-        the_tunnel_outlasts_a_reload_while_a_members_name_does_not_resolve, a_removed_node_and_a_stopped_node_send_nothing_in_clear_text]))
+        the_tunnel_outlasts_a_reload_while_a_members_name_does_not_resolve, an_outdated_router_stays_until_the_new_server_has_a_plan,
+        a_removed_node_and_a_stopped_node_send_nothing_in_clear_text]))

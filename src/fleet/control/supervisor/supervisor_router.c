@@ -260,10 +260,11 @@ static bool is_router_unsafe(const struct supervisor_network *network)
            !shims_router_supports_backstop(network->supervisor->shims, network->router_pid);
 }
 
-/* An outdated router that serves all running instances stays while it relays connections. */
+/* An outdated router that serves all running instances stays while it relays connections. Its
+ * reports can arrive before the first plan, without which its successor could not work. */
 static void replace_router_if_due(struct supervisor_network *network, clk_ns now)
 {
-    if (!network->is_router_outdated || network->is_sending) {
+    if (!network->is_router_outdated || network->is_sending || network->planned == 0) {
         return;
     }
     if (network->has_older_router && needs_current_router(network)) {
