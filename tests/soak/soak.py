@@ -182,8 +182,7 @@ def finish(world: World, seed: int) -> None:
     check_no_crash(world)
 
 
-def soak(world: World, args: argparse.Namespace, started: list[Step]) -> None:
-    capture = soak_link.Capture(world)
+def soak(world: World, args: argparse.Namespace, started: list[Step], capture: soak_link.Capture) -> None:
     end = time.monotonic() + args.minutes * 60
     for steps in choose_rounds(args):
         if time.monotonic() > end and not args.steps:
@@ -226,8 +225,10 @@ def main(args: argparse.Namespace, directory: pathlib.Path) -> int:
         started: list[Step] = []
 
         def run_all() -> None:
-            set_up(world, directory, first_program != PROGRAM)
-            soak(world, args, started)
+            needs_upgrade = first_program != PROGRAM
+            capture = None if needs_upgrade else soak_link.Capture(world)  # the release is known to leak
+            set_up(world, directory, needs_upgrade)
+            soak(world, args, started, capture or soak_link.Capture(world))
             world.has_ended.set()
 
         world.spawn("test", run_all)

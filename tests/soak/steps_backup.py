@@ -107,7 +107,8 @@ def restore(turn: Turn) -> None:
             soak_promises.wait_for_services(world, environment)
 
     with turn.outage(f"{service} of {environment.name} is restored", environment):
-        turn.run("backups", "restore", *environment.flags, environment.names[service], promise=2, after_kill=after_kill)
+        result = turn.run("backups", "restore", *environment.flags, environment.names[service], promise=2, after_kill=after_kill)
+    require(1, "Later changes are lost" in result.output, f"the restore has not named its loss: {result}")
     allow_loss(turn, environment, service, since)
 
 
