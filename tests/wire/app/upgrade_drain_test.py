@@ -67,7 +67,7 @@ def the_old_process_notices_a_guard_that_moves_to_another_service() -> None:
         node = fleet.nodes[0]
 
         def deploy(name: str, number: int, paths: list[str]) -> None:
-            fleet.deploy(name, route=f"{name}.example", private_paths=paths, rollout={**fleet_rig.AT_ONCE, "order": "stop-first"})
+            fleet.deploy(name, route=f"{name}.example", private_paths=paths, rollout=dict(fleet_rig.AT_ONCE, order="stop-first"))
             fleet.wait_ready(name, 1, lambda instance: instance["release"] == number)
             wait_until("the route", lambda: rig.ask(node.gateway, "GET", "/admin", b"", {"Host": f"{name}.example"}).status == (404 if paths else 200), 60)
 

@@ -173,8 +173,8 @@ def another_node_gets_the_copy_while_the_first_is_down() -> None:
 
 
 def a_restarted_leader_gives_the_node_of_a_backup_time_to_respond() -> None:
-    def record(asked: FleetNode) -> Any:
-        response = rig.ask(asked.http, "GET", "/v1/flotilla/offsite")
+    def record(member: FleetNode) -> Any:
+        response = rig.ask(member.http, "GET", "/v1/flotilla/offsite")
         return response.json() if response.status == 200 else {}
 
     node(2).start()

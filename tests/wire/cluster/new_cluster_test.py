@@ -67,7 +67,7 @@ def restarted_founders_wait_for_the_feature_version() -> None:
         rig.check_calm(deploy.returncode == 0, output)
 
 
-def a_restarted_founder_without_quorum_asks_for_no_upgrade() -> None:
+def a_restarted_founder_without_quorum_requests_no_upgrade() -> None:
     fleet = Fleet(PROGRAM)
     fleet.start_at_once = False
     with fleet:
@@ -102,4 +102,4 @@ def a_starting_node_does_not_take_acls_for_enabled() -> None:
 
 if __name__ == "__main__":
     sys.exit(rig.run_cases([what_is_sent_before_the_first_election_succeeds, restarted_founders_wait_for_the_feature_version,
-                            a_restarted_founder_without_quorum_asks_for_no_upgrade, a_starting_node_does_not_take_acls_for_enabled]))
+                            a_restarted_founder_without_quorum_requests_no_upgrade, a_starting_node_does_not_take_acls_for_enabled]))

@@ -199,8 +199,7 @@ void node_unlisten(struct node_edge *edge, struct node_listener *listener)
 enum err node_propose(struct node_edge *edge, const struct node_call *call, uint16_t kind,
                       struct bytes body, struct node_proposal *proposal)
 {
-    (void)edge, (void)kind;
-    (void)body;
+    (void)edge, (void)kind, (void)body;
     assert_true(bytes_eq_str(call->principal, "anonymous"));
     if (fake.propose_err == ERR_OK) {
         fake.proposal = proposal;
@@ -227,9 +226,8 @@ void node_callers_set(struct node_edge *edge, struct token_cache *callers)
     (void)edge, (void)callers;
 }
 
-bool node_is_young(const struct node *node)
+bool node_is_young(const struct node *node __attribute__((unused)))
 {
-    (void)node;
     return false;
 }
 
@@ -240,15 +238,13 @@ const uint8_t *node_key(const struct node *node)
     return key;
 }
 
-uint32_t node_level(const struct node *node)
+uint32_t node_level(const struct node *node __attribute__((unused)))
 {
-    (void)node;
     return 0;
 }
 
-bool node_is_cut_off(const struct node *node)
+bool node_is_cut_off(const struct node *node __attribute__((unused)))
 {
-    (void)node;
     return false;
 }
 
@@ -318,8 +314,7 @@ static void work_long(void)
 
 static enum err index_of(struct web_read *read, struct table_txn *txn, uint64_t *ret_index)
 {
-    (void)read;
-    (void)txn;
+    (void)read, (void)txn;
     fake.index_asks++;
     if (fake.long_parts > 0) {
         fake.long_parts--;
@@ -447,8 +442,7 @@ static void start_renew(struct http_request *request)
 
 static enum err work(struct api_look *look, struct table_txn *txn)
 {
-    (void)look;
-    (void)txn;
+    (void)look, (void)txn;
     return ERR_OK;
 }
 
