@@ -22,7 +22,7 @@ import sys
 import tempfile
 import time
 
-from ssh_machines import LAPTOP, RUNTIMES, Machine, Site  # puts tests/lib on the path
+from ssh_machines import LAPTOP, RUNTIMES, TUNNEL, Machine, Site  # puts tests/lib on the path
 
 import certificates
 import manual
@@ -114,7 +114,7 @@ class Newcomer(Site):
             self.set_up_laptop()
             for number, release in enumerate(DEBIAN.values(), 1):
                 self.env["DEBIAN"] = release
-                self.tool("fetch", *self.field("Recommends").split(", "), *RUNTIMES)
+                self.tool("fetch", *self.field("Recommends").split(", "), *RUNTIMES, *TUNNEL)
                 self.boot(number)
             self.set_up_internet()
         except BaseException:
