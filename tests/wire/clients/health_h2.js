@@ -24,7 +24,7 @@ function serve(stream, headers) {
     frame.writeUInt32BE(message.length, 1);
     stream.respond(head, {waitForTrailers: true});
     // An HTTP check stops waiting for a body after one second. A gRPC check needs the trailers.
-    stream.on('wantTrailers', () => setTimeout(() => stream.destroyed || stream.sendTrailers({'grpc-status': 0}), name === 'slow' ? 1200 : 0));
+    stream.on('wantTrailers', () => setTimeout(() => stream.destroyed || stream.closed || stream.sendTrailers({'grpc-status': 0}), name === 'slow' ? 1200 : 0));
     return stream.end(frame);
   });
 }
