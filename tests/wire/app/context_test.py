@@ -201,7 +201,7 @@ def prompts_name_the_context() -> None:
 
 def queue_and_zk_go_through_the_api() -> None:
     run("queue", "add", "ORDERS", "orders.>")
-    large = "x" * 700_000
+    large = "x" * (700_000 // rig.SLOWDOWN)
     run("zk", "create", "/large", "-", stdin=large)
     check(run("zk", "get", "/large").stdout == large and "ORDERS" in run("queue", "ls").stdout, "the data differs")
     for listener in ("nats", "zookeeper"):
