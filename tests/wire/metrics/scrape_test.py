@@ -135,12 +135,13 @@ def pages_are_stored_up_to_their_limit() -> None:
     size = limits.value("SCRAPE_PAGE_BYTES_MAX")
     samples = b"".join(b'large{id="%d",text="%s"} 1\n' % (number, b"x" * 200) for number in range(30_000))
     full = samples.ljust(size, b"#")
-    configure(static("full", Exporter(full, serves_once=True).at, scrape_timeout="2m"),
-              static("over", Exporter(full + b"#", serves_once=True).at, scrape_timeout="2m"))
+    configure(static("full", Exporter(full, serves_once=True).at, scrape_timeout="2m"))
     becomes("sum(count_over_time(large[5m]))", [30_000])
     becomes("count(large)", [])
     becomes('min_over_time(up{job="full"}[5m])', [1])
+    configure(static("over", Exporter(full + b"#").at, scrape_timeout="2m"))
     becomes('min_over_time(up{job="over"}[5m])', [0])
+    becomes('count_over_time(large{job="over"}[5m])', [])
 
 
 def an_error_in_the_file_is_a_problem_and_other_jobs_continue() -> None:
