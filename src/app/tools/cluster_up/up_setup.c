@@ -458,11 +458,26 @@ static int finish_machine(struct up *up, struct up_machine *machine)
     return verify_machine(up, machine);
 }
 
+/* Gives the replicas of a new member some seconds to get their votes. With an unreachable member,
+ * they may never settle. */
+static struct join_quorums read_settled_quorums(struct up *up)
+{
+    const int reads_max = 40;
+    const uint32_t pause_ms = 500;
+    for (int reads = 1;; reads++) {
+        up_read_status(up, up->first);
+        const struct join_quorums quorums = join_read_quorums(up->first->status);
+        if (quorums.is_settled || quorums.unreachable[0] != '\0' || reads == reads_max) {
+            return quorums;
+        }
+        cli_pause_ms(pause_ms);
+    }
+}
+
 void up_print_cluster(struct up *up, const char *result)
 {
     struct err_note tolerance;
-    up_read_status(up, up->first);
-    const struct join_quorums quorums = join_read_quorums(up->first->status);
+    const struct join_quorums quorums = read_settled_quorums(up);
     const char *unlisted = up_unlisted_members(up, up->first->status);
     (void)join_describe_tolerance(&quorums, &tolerance);
     up_print("\n%s. %s.", result,
