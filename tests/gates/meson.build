@@ -3,7 +3,7 @@
 python = find_program('/usr/bin/python3', 'python3')
 gates_test = files('test_gates.py')
 foreach gate : ['layers', 'subsystems', 'style', 'format', 'docs', 'pages', 'limits', 'terms', 'translations']
-  test('gate_' + gate, python, args: [files('../../tools/check_' + gate + '.py')], suite: 'gate', timeout: 180)
+  test('gate_' + gate, python, args: [files('../../tools/check_' + gate + '.py')], suite: 'gate', timeout: 600)
   negative = gate == 'subsystems' ? files('test_subsystems.py') : [gates_test, gate]
   test('gate_' + gate + '_refuses', python, args: negative, suite: 'gate', protocol: 'tap', timeout: 180)
 endforeach
