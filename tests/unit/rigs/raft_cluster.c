@@ -825,7 +825,7 @@ static void wait_applied(struct rc *c, raft_group_id group, raft_index index, ra
 
 void rc_write_all_but(struct rc *c, raft_group_id group, raft_node_id node)
 {
-    for (uint32_t attempt = 0; attempt < 20; attempt++) {
+    for (uint32_t attempt = 0; attempt < 100; attempt++) {
         raft_node_id leader = rc_elect(c, group);
         raft_term term = rc_view(c, leader, group).term;
         if (leader == node) {
