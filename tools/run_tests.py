@@ -389,6 +389,7 @@ def check_skips(cases, suites, some=None):
         listed = {pattern: reason for pattern, reason in listed.items() if not pattern.startswith(f"{name}/")}
         listed[name] = "it needs an older release that this seed does not build"
     passed = {case.name for case in cases if case.outcome == "passed"}  # in another build, such as one without sanitizers
+    passed |= {"/".join(name.split("/")[:2]) for name in passed}  # a test that skips all its cases is reported without them
     reasons = {name: next((reason for pattern, reason in listed.items() if fnmatch.fnmatchcase(name, pattern)), None)
                for name in sorted(skipped - passed)}
     wrong += [Case(f"{name} (skip)", "failed", 0, "was skipped, but tests/skipped.txt does not say so")

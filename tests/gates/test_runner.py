@@ -118,6 +118,11 @@ def seeds_choose_the_latest_release_and_each_older_one_in_turn():
         assert [version for version in released.COMMITS if released.program(version)] == released.chosen(0)
 
 
+def test_that_passes_in_another_build_may_skip_all_its_cases() -> None:
+    cases = [run_tests.Case("wire/t/a", "passed"), run_tests.Case("wire/t@tsan", "skipped"), run_tests.Case("wire/t/b", "skipped")]
+    assert [case.name for case in run_tests.check_skips(cases, {"wire"}, {"wire/t"})] == ["wire/t/b (skip)"]
+
+
 def listed_skip_is_fine():
     assert skips("unit/t always no such hardware\n", ["unit/t"]) == []
 
