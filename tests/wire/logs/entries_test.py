@@ -65,6 +65,8 @@ def entries_resent_in_other_batches_count_once() -> None:
     is_counted_once(partial=True)
     NODES[1].start()
     CLUSTER.wait_caught_up(NODES[1])
+    for node in range(3):  # Queries have their own connections, which may return later than those of Raft.
+        wait_until("the nodes are connected", lambda n=node: "warnings" not in query("query_range", n, query='{service_name="till"}'))
     is_counted_once(node=1)
 
 
