@@ -334,11 +334,11 @@ install_staged() {
     fi
 }
 
-# install_all PACKAGES installs the recommended packages, PACKAGES, and Flotilla if it is staged. Prints the unavailable packages.
-install_all() {
+# Installs those of the packages in $1 that are missing. Prints the unavailable packages.
+install_packages() {
     missing='' available=''
     ! has apt-get || finish_interrupted_dpkg
-    for package in $recommends $1; do
+    for package in $1; do
         [ "$(dpkg-query -W -f '${db:Status-Status}' "$package" 2>/dev/null)" = installed ] || missing="$missing $package"
     done
     # shellcheck disable=SC2086  # package names have no spaces
@@ -350,6 +350,11 @@ install_all() {
     for package in $missing; do
         echo "$available" | grep -qxF "$package" || printf ' %s' "$package"
     done
+}
+
+# install_all PACKAGES installs the recommended packages, PACKAGES, and Flotilla if it is staged. Prints the unavailable packages.
+install_all() {
+    install_packages "$recommends $1"
     is_installed || install_staged
     systemctl enable --quiet --now flotilla.service flotilla-backup.timer
 }
