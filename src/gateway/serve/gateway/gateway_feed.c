@@ -199,7 +199,7 @@ static bool apply_record(struct gateway_mount *mount, struct reader r)
     return true;
 }
 
-/* Only a proxy with a waker holds requests until an instance is ready. */
+/* The proxy holds requests until an instance is ready only if this callback is set. */
 static void ignore_held_request(void *self)
 {
     (void)self;
