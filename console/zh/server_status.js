@@ -38,6 +38,7 @@ export const status = {
   'not enough disk space: {0} MiB are needed, and the node can spare {1} MiB': '磁盘空间不足：需要 {0} MiB，该节点只能提供 {1} MiB',
   'limit.files is {0}, but this node\'s hard limit of open files is {1}: lower limit.files, or raise the server\'s limit (LimitNOFILE= or ulimit -Hn) and restart the server':
     'limit.files 为 {0}，但本节点打开文件数的硬上限为 {1}：请调低 limit.files，或调高服务器的上限（LimitNOFILE= 或 ulimit -Hn）后重启服务器',
+  '{0:text} runs as the node\'s user, so its UDP datagrams to the ports 1 to 53 and 65535 are not encrypted: remove "user"': '{0} 以节点的用户身份运行，它发往 1 至 53 及 65535 端口的 UDP 数据报不会加密：请删除“user”',
   '{0:text} runs as root, so its direct connections to ports outside --fleet-ports are not encrypted: remove "user"': '{0} 以 root 身份运行，它直连 --fleet-ports 之外端口的流量不会加密：请删除“user”',
   'the firewall closes an undeclared port of {0:text} only about a second after it opens: remove "user"': '{0} 未声明的端口在打开约一秒后才会被防火墙关闭：请删除“user”',
   'cannot set the cgroup limits: {0:text}': '无法设置 cgroup 限制：{0}',

@@ -104,6 +104,21 @@ try:
 except OSError as failure:
     print(type(failure).__name__)
 """
+# Takes a user ID from the range of isolated services, and prints the fate of its responses to two datagrams.
+RESPOND_TO_DATAGRAMS = """
+import os, socket
+os.setuid(0x70000001)
+listener = socket.socket(type=socket.SOCK_DGRAM)
+listener.settimeout(60)
+listener.bind(("", 9098))
+print("listening", flush=True)
+for _ in range(2):
+    try:
+        listener.sendto(b"private", listener.recvfrom(9)[1])
+        print("sent", flush=True)
+    except PermissionError:
+        print("dropped", flush=True)
+"""
 # Listens at the port in the argument. After a line of input, it writes to its first client.
 RESPOND_LATER = """
 import socket, sys
@@ -404,7 +419,7 @@ def a_process_that_names_its_user_calls_through_the_tunnel() -> None:
     first.sh("echo 'run-as: daemon,root' >>/etc/flotilla/flotilla.yaml; systemctl restart flotilla")
     site.wait_healthy()
     send = f"bash -c 'echo private >/dev/udp/{second.public}/8125; echo private >/dev/tcp/{second.public}/8125; true'"
-    for user, warning in ("daemon", "undeclared port of named"), ("root", "named runs as root"):
+    for user, warning in ("daemon", "undeclared port of named"), ("flotilla", "named runs as the node's user"), ("root", "named runs as root"):
         site.deploy("named", user=user, listen="none", run="exec sleep 999", place=on(1), stop=QUICK_STOP)
         if user == "daemon":
             with nothing_leaves_in_clear_text():
@@ -458,6 +473,17 @@ def rotating_the_cluster_secret_replaces_the_keys_of_the_tunnel() -> None:
                 wait_until("the secret is reloaded", lambda: machine.log().count("secret_reloaded") > reloads, 60, 0.2)
         wait_until("no node uses or accepts an old key", lambda: not keys() & old, 30, 0.2)
         wait_until("the new keys work", lambda: one_connection_reaches_every_instance("http://api", None), 60, 0.2)
+
+
+def a_udp_port_that_the_server_has_not_found_responds_only_to_members() -> None:
+    first, second, _ = site.machines
+    command = first.command("python3", "-c", RESPOND_TO_DATAGRAMS)
+    with subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as program, socket.socket(type=socket.SOCK_DGRAM) as visitor:
+        equal(first_line(program), "listening")
+        visitor.sendto(b"?", (first.public, 9098))
+        to_visitor = first_line(program)
+        second.sh(f"bash -c 'echo >/dev/udp/{first.public}/9098'")
+        equal((to_visitor, first_line(program)), ("dropped", "sent"))
 
 
 def an_undeclared_port_is_closed() -> None:
@@ -603,7 +629,8 @@ if __name__ == "__main__":
         private_ports_stay_closed_while_the_firewall_is_flushed_and_nothing_can_restore_it, a_saved_ruleset_loads_and_its_outdated_rules_are_replaced,
         a_program_that_is_not_deployed_responds_in_the_tunnel_after_a_flush, a_node_warns_while_it_cannot_guard_a_reload,
         a_process_that_names_its_user_calls_through_the_tunnel,
-        rotating_the_cluster_secret_replaces_the_keys_of_the_tunnel, an_undeclared_port_is_closed, a_long_list_of_clients_passes_the_firewall,
+        rotating_the_cluster_secret_replaces_the_keys_of_the_tunnel, a_udp_port_that_the_server_has_not_found_responds_only_to_members,
+        an_undeclared_port_is_closed, a_long_list_of_clients_passes_the_firewall,
         a_capture_between_the_machines_has_no_clear_text, a_broken_tunnel_is_a_problem_and_nothing_falls_back_to_clear_text,
         an_unencrypted_cluster_switches_without_an_outage, calls_continue_with_a_machine_down_and_after_its_return,
         the_tunnel_outlasts_a_reload_while_a_members_name_does_not_resolve, an_outdated_router_stays_until_the_new_server_has_a_plan,

@@ -15,7 +15,9 @@
 #include "supervisor/supervisor_priv.h"
 #include "text/text.h"
 
+#include <pwd.h>
 #include <stdio.h>
+#include <unistd.h>
 
 /* interval between the reports of an instance whose status keeps changing */
 #define INSTANCE_PACE CLK_S(2)
@@ -263,6 +265,15 @@ void supervised_queue_report(struct supervised_instance *it)
     schedule_reports(it->supervisor, 0);
 }
 
+static bool is_user_of_node(struct bytes name)
+{
+    char texts[4096];
+    struct passwd entry;
+    struct passwd *found = NULL;
+    return getpwuid_r(geteuid(), &entry, texts, sizeof(texts), &found) == 0 && found != NULL &&
+           bytes_eq_str(name, found->pw_name);
+}
+
 /* Returns the router's warning, or else names a service that the perimeter cannot tell from the
  * machine's other programs. */
 static struct err_note describe_network(const struct supervisor *s)
@@ -279,16 +290,22 @@ static struct err_note describe_network(const struct supervisor *s)
             continue;
         }
         first = first != NULL ? first : it->key.name;
-        if (bytes_eq_str(it->manifest.user, "root") &&
-            netplan_has_kind(buf_bytes(&s->network->plan), NETPLAN_TUNNEL)) {
+        const bool has_tunnel = netplan_has_kind(buf_bytes(&s->network->plan), NETPLAN_TUNNEL);
+        if (has_tunnel && bytes_eq_str(it->manifest.user, "root")) {
             (void)err_note_set(&note, ERR_OK,
                                "%s runs as root, so its direct connections to ports outside "
                                "--fleet-ports are not encrypted: remove \"user\"",
                                it->key.name);
             return note;
         }
+        if (has_tunnel && note.text[0] == '\0' && is_user_of_node(it->manifest.user)) {
+            (void)err_note_set(&note, ERR_OK,
+                               "%s runs as the node's user, so its UDP datagrams to the ports 1 to "
+                               "53 and 65535 are not encrypted: remove \"user\"",
+                               it->key.name);
+        }
     }
-    if (first != NULL && s->cfg.perimeter.firewall == PERIMETER_ALL_PORTS) {
+    if (first != NULL && note.text[0] == '\0' && s->cfg.perimeter.firewall == PERIMETER_ALL_PORTS) {
         (void)err_note_set(&note, ERR_OK,
                            "the firewall closes an undeclared port of %s only about a second after "
                            "it opens: remove \"user\"",

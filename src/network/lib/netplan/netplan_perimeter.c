@@ -62,8 +62,8 @@ static enum err write_firewall_entry(const struct netplan_entry *entry, struct b
 }
 
 /* The first chain runs after connection tracking, and before the translation that leads to
- * containers. A listener has no owner there, so the second chain drops its SYN-ACK instead. That
- * closes an undeclared port before the server has found it. */
+ * containers. A listener has no owner there, so the second chain drops its SYN-ACK or its UDP
+ * response instead. That closes an undeclared port before the server has found it. */
 static enum err write_firewall(struct bytes plan, const struct netplan_entry *firewall,
                                const struct netplan_entry *range, struct buf *to)
 {
@@ -79,12 +79,16 @@ static enum err write_firewall(struct bytes plan, const struct netplan_entry *fi
                    "jump closed_ports\n}\n",
                    range->port, range->slot));
     if (firewall->slot == 1) {
+        const uint32_t last_user = NETPLAN_USERS_FIRST + NETPLAN_USERS_COUNT - 1;
         TRY(buf_printf(to,
                        "chain undeclared_ports {\njump allowed_replies\ndrop\n}\n"
                        "chain firewall_output { type filter hook output priority 0;\n"
                        "tcp flags & (syn | ack) == syn | ack meta skuid %u-%u "
+                       "jump undeclared_ports\n"
+                       "udp sport < %d ct direction reply meta skuid %u-%u "
                        "jump undeclared_ports\n}\n",
-                       NETPLAN_USERS_FIRST, NETPLAN_USERS_FIRST + NETPLAN_USERS_COUNT - 1));
+                       NETPLAN_USERS_FIRST, last_user, NETPLAN_EPHEMERAL_PORT_MIN,
+                       NETPLAN_USERS_FIRST, last_user));
     }
     for (struct netplan_entry entry; netplan_read_entry(&r, &entry);) {
         TRY(write_firewall_entry(&entry, to));
