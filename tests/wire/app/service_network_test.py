@@ -486,6 +486,26 @@ def a_udp_port_that_the_server_has_not_found_responds_only_to_members() -> None:
         equal((to_visitor, first_line(program)), ("dropped", "sent"))
 
 
+def a_service_sends_through_a_vpn_that_the_other_side_has_opened() -> None:
+    """VXLAN with a fixed source port stands in for WireGuard and IPsec, which the kernel may lack."""
+    first = site.machines[0]
+    with socket.socket(type=socket.SOCK_DGRAM) as other_side:
+        def datagram_arrives() -> bool:
+            other_side.sendto(b"?", (first.public, 4500))
+            first.sh(f"setpriv --reuid {0x70000001} bash -c 'echo wrapped >/dev/udp/192.0.2.2/9'")
+            data, (_, port) = other_side.recvfrom(2000)
+            return b"wrapped" in data and port == 4500  # Some kernels also use the end of the range.
+
+        other_side.bind((VISITOR, 4500))
+        other_side.settimeout(1)
+        other_side.sendto(b"?", (first.public, 4500))
+        first.sh(f"ip link add vpn up arp off type vxlan id 7 remote {VISITOR} dstport 4500 srcport 4500 4501; ip address add 192.0.2.1/24 dev vpn")
+        try:
+            wait_until("the datagram arrives", datagram_arrives, 60)
+        finally:
+            first.run("ip", "link", "delete", "vpn")
+
+
 def an_undeclared_port_is_closed() -> None:
     first = site.machines[0]
     site.machines[1].sh(f"timeout 20 bash -c ': </dev/tcp/{first.public}/9099'")
@@ -630,7 +650,7 @@ if __name__ == "__main__":
         a_program_that_is_not_deployed_responds_in_the_tunnel_after_a_flush, a_node_warns_while_it_cannot_guard_a_reload,
         a_process_that_names_its_user_calls_through_the_tunnel,
         rotating_the_cluster_secret_replaces_the_keys_of_the_tunnel, a_udp_port_that_the_server_has_not_found_responds_only_to_members,
-        an_undeclared_port_is_closed, a_long_list_of_clients_passes_the_firewall,
+        a_service_sends_through_a_vpn_that_the_other_side_has_opened, an_undeclared_port_is_closed, a_long_list_of_clients_passes_the_firewall,
         a_capture_between_the_machines_has_no_clear_text, a_broken_tunnel_is_a_problem_and_nothing_falls_back_to_clear_text,
         an_unencrypted_cluster_switches_without_an_outage, calls_continue_with_a_machine_down_and_after_its_return,
         the_tunnel_outlasts_a_reload_while_a_members_name_does_not_resolve, an_outdated_router_stays_until_the_new_server_has_a_plan,

@@ -65,10 +65,14 @@ static void judge_listener(void *context, const struct listening_socket *socket)
         return;
     }
     const struct bytes service = env->service_of(env->self, socket);
+    const bool closes_all = scan->perimeter->cfg.firewall == PERIMETER_ALL_PORTS;
     if (service.len == 0) {
-        *verdict =
-            is_in_range && !env->is_assigned_port(env->self, port) ? NETPLAN_OPEN_PORT : *verdict;
-    } else if (!is_in_range && scan->perimeter->cfg.firewall == PERIMETER_ALL_PORTS) {
+        /* A packet that the kernel wraps for a VPN keeps its user, so the firewall would take it
+         * for a service's response from the VPN's port. */
+        const bool may_be_vpn = closes_all && socket->is_udp && socket->uid == 0;
+        const bool stays_open = is_in_range ? !env->is_assigned_port(env->self, port) : may_be_vpn;
+        *verdict = stays_open && *verdict == 0 ? NETPLAN_OPEN_PORT : *verdict;
+    } else if (!is_in_range && closes_all) {
         *verdict = NETPLAN_CLOSED_PORT;
     } else if (!is_in_range && (net_addr_is_any(&socket->addr) ? scan->has_public_address
                                                                : is_public(&socket->addr))) {

@@ -87,7 +87,8 @@ static void list_planned_policies(struct bytes plan, const struct policy_list *l
         return;
     }
     for (struct netplan_entry entry; netplan_read_entry(&r, &entry);) {
-        if (entry.kind == NETPLAN_OPEN_PORT || entry.kind == NETPLAN_CLOSED_PORT) {
+        const bool is_in_range = entry.port >= range.port && entry.port <= range.slot;
+        if ((entry.kind == NETPLAN_OPEN_PORT && is_in_range) || entry.kind == NETPLAN_CLOSED_PORT) {
             append_ports(list, entry.is_udp, entry.port, entry.port,
                          entry.kind == NETPLAN_OPEN_PORT ? XFRM_POLICY_ALLOW : XFRM_POLICY_BLOCK);
         }

@@ -123,7 +123,7 @@ enum netplan_entry_kind {
      * `port` is 1 if the firewall has a backstop. */
     NETPLAN_FIREWALL,
     NETPLAN_ALLOWED,     /* the address, network or range `name` passes the firewall */
-    NETPLAN_OPEN_PORT,   /* the firewall leaves `port` open, although it is in the range */
+    NETPLAN_OPEN_PORT,   /* the firewall leaves `port` open, because another program has it */
     NETPLAN_CLOSED_PORT, /* the firewall closes `port` too */
     NETPLAN_TUNNEL,      /* this node's struct netplan_tunnel_end, with its private key */
     NETPLAN_TUNNEL_PEER, /* that of another machine */

@@ -39,7 +39,8 @@ static const char *family_of(struct bytes address)
 
 /* ---- the firewall ---------------------------------------------------------------------------- */
 
-static enum err write_firewall_entry(const struct netplan_entry *entry, struct buf *to)
+static enum err write_firewall_entry(const struct netplan_entry *entry,
+                                     const struct netplan_entry *range, struct buf *to)
 {
     const char *protocol = entry->is_udp ? "udp" : "tcp";
     if (entry->kind == NETPLAN_ALLOWED) {
@@ -48,6 +49,11 @@ static enum err write_firewall_entry(const struct netplan_entry *entry, struct b
                           "chain allowed_replies {\n%s daddr %.*s accept\n}\n",
                           family_of(entry->name), BYTES_PRINT(entry->name), family_of(entry->name),
                           BYTES_PRINT(entry->name));
+    }
+    if (entry->kind == NETPLAN_OPEN_PORT &&
+        (entry->port < range->port || entry->port > range->slot)) {
+        return buf_printf(to, "chain allowed_replies {\n%s sport %u accept\n}\n", protocol,
+                          entry->port);
     }
     if (entry->kind == NETPLAN_OPEN_PORT) {
         return buf_printf(to, "chain allowed_clients {\n%s dport %u accept\n}\n", protocol,
@@ -91,7 +97,7 @@ static enum err write_firewall(struct bytes plan, const struct netplan_entry *fi
                        NETPLAN_USERS_FIRST, last_user));
     }
     for (struct netplan_entry entry; netplan_read_entry(&r, &entry);) {
-        TRY(write_firewall_entry(&entry, to));
+        TRY(write_firewall_entry(&entry, range, to));
     }
     return ERR_OK;
 }
