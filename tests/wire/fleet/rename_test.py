@@ -51,6 +51,14 @@ def any_program_stops_first_and_returns_if_its_successor_fails() -> None:
     check_ran_alone("new")
 
 
+def a_new_name_in_a_file_with_one_service_gets_a_warning() -> None:
+    file = {"run": "exec sleep 999", "volumes": "single", "listen": "none", "rollout": AT_ONCE}
+    for keys, warns in (({"name": "one"}, False), ({"name": "two"}, True), ({"name": "two"}, False),
+                        ({"name": "tool", "run": "exec tail -f /dev/null"}, False)):
+        output = site.deploy_file({**file, **keys})
+        check(("already runs the same program" in output) == warns, output)
+
+
 def a_server_waits_while_a_removed_one_shuts_down() -> None:
     deploy("slow", first=DATABASE)
     site.run("exec", "first", "sh", "-c", 'touch "$VOLUME_DATA/hold"')
@@ -78,6 +86,7 @@ def a_snapshot_from_before_the_rename_waits_for_the_server_that_it_lacks() -> No
 
 if __name__ == "__main__":
     CASES = [the_cluster_rejects_a_second_server_and_the_flag_completes_a_rename, any_program_stops_first_and_returns_if_its_successor_fails,
+             a_new_name_in_a_file_with_one_service_gets_a_warning,
              a_server_waits_while_a_removed_one_shuts_down, a_snapshot_from_before_the_rename_waits_for_the_server_that_it_lacks]
     with site:
         status = rig.run_cases([case for case in CASES if case.__name__ in sys.argv[2:] or len(sys.argv) == 2])

@@ -192,6 +192,8 @@ static void warn_of_renamed_volumes(const struct deploy_command *d,
     }
 }
 
+static void warn_of_same_program(const struct deploy_command *d, const json_t *existing);
+
 /* Runs after seeding, so that a seeded volume does not count as empty. */
 static void warn_of_all_renamed_volumes(const struct deploy_command *d)
 {
@@ -202,6 +204,9 @@ static void warn_of_all_renamed_volumes(const struct deploy_command *d)
                 existing != NULL ? existing : cli_fleet_try_get(&d->work->client, CLI_VOLUMES);
             warn_of_renamed_volumes(d, &d->services[i], existing);
         }
+    }
+    if (!d->is_several) {
+        warn_of_same_program(d, existing);
     }
     json_decref(existing);
 }
@@ -302,6 +307,43 @@ static const json_t *find_common_volume(const struct manifest *m, const json_t *
         }
     }
     return NULL;
+}
+
+/* Returns the newest release of a service, or NULL. */
+static json_t *try_fetch_release(const struct deploy_command *d, const char *name)
+{
+    char path[CLI_FLEET_PATH_MAX];
+    (void)snprintf(path, sizeof(path), CLI_FLEET_SERVICES "/%s", name);
+    json_t *service = cli_fleet_try_get(&d->work->client, path);
+    (void)snprintf(path, sizeof(path), CLI_FLEET_SERVICES "/%s/releases/%u", name,
+                   cli_fleet_uint_field(json_object_get(service, "release"), "number"));
+    json_decref(service);
+    return cli_fleet_try_get(&d->work->client, path);
+}
+
+/* In a file with one service, a rename looks like a second service that shares the volume. */
+static void warn_of_same_program(const struct deploy_command *d, const json_t *existing)
+{
+    const struct deploy_service_definition *s = d->services;
+    JSON_IN_FOREACH (volume, json_object_get(existing, "volumes")) {
+        if (!file_has_volume(d, client_text(volume, "name")) || is_enabled_user(volume, s->name)) {
+            continue;
+        }
+        JSON_IN_FOREACH (user, json_object_get(volume, "services")) {
+            const char *name = client_text(user, "name");
+            json_t *release = is_enabled_user(volume, name) ? try_fetch_release(d, name) : NULL;
+            const json_t *file = json_object_get(release, "file");
+            if (find_common_volume(&s->manifest, file, existing) == volume &&
+                cli_deploy_is_same_service(file, s->json)) {
+                (void)client_fail(&s->work.client, CLIENT_OK,
+                                  "warning: %s already runs the same program on the volume %s, and "
+                                  "two servers can corrupt a database; if you have renamed the "
+                                  "service, run flotilla stop /%s now",
+                                  name, client_text(volume, "name"), name);
+            }
+            json_decref(release);
+        }
+    }
 }
 
 /* `flotilla add` writes ${DB_HOST} into `provides`, and that variable ends with the name "db". */
