@@ -465,6 +465,15 @@ class Cluster:
         except Failure as failure:
             raise Failure(f"{failure}\n{node.log()[-2000:]}") from None
 
+    def wait_query_connections(self, headers: dict[str, str] | None = None) -> None:
+        """Waits until a query on each node reaches all nodes. Queries have their own connections, which may open later than those of Raft."""
+        def reaches_all(node: Node) -> bool:
+            answer = ask(node.http, "GET", "/loki/api/v1/query_range?query=%7Bservice_name%3D%22absent%22%7D", headers=headers, host=node.host)
+            return answer.status == 200 and "warnings" not in answer.json()
+
+        for node in self.nodes:
+            wait_until(f"queries on node {node.number} reach all nodes", lambda n=node: reaches_all(n), START_LIMIT_S, LOOK_S)
+
     def kill_all(self):
         for node in self.nodes:
             node.kill()

@@ -65,8 +65,7 @@ def entries_resent_in_other_batches_count_once() -> None:
     is_counted_once(partial=True)
     NODES[1].start()
     CLUSTER.wait_caught_up(NODES[1])
-    for node in range(3):  # Queries have their own connections, which may return later than those of Raft.
-        wait_until("the nodes are connected", lambda n=node: "warnings" not in query("query_range", n, query='{service_name="till"}'))
+    CLUSTER.wait_query_connections()
     is_counted_once(node=1)
 
 
@@ -152,6 +151,7 @@ def seal_and_replicate() -> None:
     for each in NODES:
         each.start()
     CLUSTER.wait_settled()
+    CLUSTER.wait_query_connections()
     for stem in segments:
         wait_until(f"{stem} has two copies", lambda name=stem: len(list(CLUSTER.root.glob(f"n*/logs/{name}.part"))) >= 2, 120)
 
@@ -189,6 +189,7 @@ def deleted_entries_leave_every_disk() -> None:
     for node in NODES[:2]:
         node.start()
     CLUSTER.wait_settled()
+    CLUSTER.wait_query_connections()
     equal(set(copies), set(kept))
     equal(texts("other"), ["password=of-another-service"])
 
@@ -207,6 +208,7 @@ def a_node_that_is_killed_during_the_rewrite_finishes_it() -> None:
         check(time.monotonic() < deadline, "the part is not rewritten")
     NODES[1].kill()
     restart(1)
+    CLUSTER.wait_query_connections()
     wait_processed()
     remove_requests()
     equal(number('sum(count_over_time({service_name="bulk"} |= "keep" [1h]))'), 30000)
@@ -276,6 +278,7 @@ if __name__ == "__main__":
     with rig.Cluster(PROGRAM) as CLUSTER:
         NODES = CLUSTER.nodes
         CLUSTER.wait_settled()
+        CLUSTER.wait_query_connections()
         status = rig.run_cases([case for case in CASES if not sys.argv[2:] or case.__name__ in sys.argv[2:]])
         check(not any([node.stop() for node in NODES]), "a node did not stop cleanly")
     sys.exit(status)

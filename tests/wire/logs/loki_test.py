@@ -520,6 +520,7 @@ def a_result_is_complete_without_one_node_and_partial_without_two():
     NODES[2].start()
     NODES[0].start()
     CLUSTER.wait_caught_up(NODES[0])
+    CLUSTER.wait_query_connections()
     push("lasting", [(AT, "before")])
     equal(texts("lasting", node=0), ["before"])
     status = NODES[0].status()
@@ -550,6 +551,7 @@ def the_command_follows_through_the_end_of_its_node():
         push("followed", [(AT + 1, "late 77ab")], node=1)
         waits_for("old 77ab", "old 77ab", "live", "late 77ab")
         check("reconnected to" in error_log.read_text(), error_log.read_text())
+    CLUSTER.wait_query_connections()
 
 
 def the_port_stays_open_while_another_process_takes_over():
@@ -568,6 +570,7 @@ def the_port_stays_open_while_another_process_takes_over():
         return before.poll() is not None
 
     wait_until("it has taken over", pushes_until_the_old_one_has_gone, 60)
+    CLUSTER.wait_query_connections()
     equal(texts("upgrade", direction="forward", limit=5000)[:len(sent)], sent)
 
 
@@ -630,6 +633,7 @@ CASES = [pushes_come_in_every_coding_and_count_once, bad_pushes_are_refused_for_
 if __name__ == "__main__":
     with Cluster(PROGRAM) as CLUSTER:
         NODES = CLUSTER.nodes
+        CLUSTER.wait_query_connections()
         status = rig.run_cases([case for case in CASES if not sys.argv[2:] or case.__name__ in sys.argv[2:]])
         check(not any([node.stop() for node in NODES]), "a node has not ended well")
     sys.exit(status)

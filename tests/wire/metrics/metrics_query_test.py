@@ -76,6 +76,7 @@ def a_mixed_cluster_answers_on_old_and_new_nodes() -> None:
     for at in range(3):
         write(at, ({"__name__": "early", "pod": "checkout-7d9f8b6c5d-00001"}, range(NOW - 30 * at, NOW - 600, -90)))
     released.replace(CLUSTER, CLUSTER.nodes[0], NEW, loki=f"127.0.0.1:{LOKI_PORT}")
+    CLUSTER.wait_query_connections()
     equal([values(at, "count_over_time(early[1h])") for at in range(3)], [[20]] * 3)
     answer = post(0, PROMETHEUS + "query", query=f'early{{pod=~"{pods(3000)}"}}')
     check(answer.status == 422 and "upgrade all nodes" in answer.text(), answer.text())
@@ -87,6 +88,7 @@ def a_series_continues_after_the_upgrade() -> None:
 
     for node in CLUSTER.nodes[1:]:
         released.replace(CLUSTER, node, NEW)
+    CLUSTER.wait_query_connections()
     wait_until("the feature version is raised", lambda: cli("members", "level", "--raise") == 0)
     equal(cli("access", "init", "--save", CLUSTER.root / "token"), 0)
     TOKEN["Authorization"] = "Bearer " + (CLUSTER.root / "token").read_text().strip()

@@ -142,6 +142,7 @@ def start(at: int) -> None:
 def restart(at: int) -> None:
     start(at)
     CLUSTER.wait_caught_up(CLUSTER.nodes[at])
+    CLUSTER.wait_query_connections()
 
 
 def register(job: str, target: Target, at: int) -> None:
@@ -294,8 +295,6 @@ def acknowledged_samples_survive_the_loss_of_each_node() -> None:
             restart(at)
         equal(write(request, (at + 1) % 3).status, 204)
     becomes(f"count_over_time({name}[10m])", [1, 1, 1])
-    for node in CLUSTER.nodes:  # later cases expect responses without warnings
-        wait_until("the nodes are connected", lambda at=node: "warnings" not in rig.ask(at.http, "GET", "/prometheus/api/v1/labels").json())
 
 
 def a_bad_series_costs_only_itself() -> None:
@@ -390,4 +389,5 @@ if __name__ == "__main__":
         for index in range(3):
             start(index)
         CLUSTER.wait_settled()
+        CLUSTER.wait_query_connections()
         sys.exit(rig.run_cases([case for case in CASES if case.__name__ in sys.argv[3:] or not sys.argv[3:]]))

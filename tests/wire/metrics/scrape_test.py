@@ -277,4 +277,5 @@ if __name__ == "__main__":
         for node in CLUSTER.nodes:
             node.start(scrape_every=EVERY_MS, scrape_config=CLUSTER.root / f"scrape-{node.number}.yml")
         CLUSTER.wait_settled()
+        CLUSTER.wait_query_connections()
         sys.exit(rig.run_cases([case for case in CASES if len(sys.argv) < 3 or case.__name__ in sys.argv[2:]]))

@@ -125,6 +125,7 @@ def quiet_deltas_stay_visible_for_a_day() -> None:
         if is_restarted:
             CLUSTER.nodes[1].stop()
             CLUSTER.nodes[1].start()
+            CLUSTER.wait_query_connections()
         for query, wanted in [("refunds_total", 5), ("increase(refunds_total[5m])", 0), ("histogram_count(delays)", 4),
                               ("histogram_count(rate(delays[5m]))", 0), ("refunds_total offset 5h", 2)]:
             becomes(query, wanted)

@@ -186,6 +186,7 @@ def acknowledged_spans_survive_the_crash_of_any_node() -> None:
         finally:
             node.start()
         FLEET.wait_settled()
+        FLEET.wait_query_connections()
         wait_until("the restarted node has each span once", lambda: len(spans(service, node=node)) == 50, pause_s=0.2)
 
 
@@ -265,6 +266,7 @@ def a_deployed_service_is_traced_without_settings_even_with_acls() -> str | None
     FLEET.nodes[0].kill()  # instances outlive their server, and so must their keys
     FLEET.nodes[0].start()
     wait_until("the restarted node asks for tokens", lambda: rig.ask(PORTS[1]["otlp_http"], "POST", "/v1/traces").status == 401, 60, 0.1)
+    FLEET.wait_query_connections(READER)
     check_request_is_traced("by-grpc", by_grpc)
     variables = check_request_is_traced("plain", plain)
     equal(variables["OTEL_LOGS_EXPORTER"], "none")
@@ -334,5 +336,6 @@ CASES = [only_a_selector_that_names_spans_sees_them, the_receivers_serve_no_quer
 
 if __name__ == "__main__":
     with fleet_rig.Fleet(PROGRAM, flags=lambda number: {name: f"{HOST}:{port}" for name, port in PORTS[number].items()}) as FLEET:
+        FLEET.wait_query_connections()
         status = rig.run_cases([case for case in CASES if not sys.argv[3:] or case.__name__ in sys.argv[3:]])
     sys.exit(status)

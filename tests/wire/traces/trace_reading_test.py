@@ -257,6 +257,7 @@ class TracedWorld(World):
 
 if __name__ == "__main__":
     with TracedWorld(sys.argv[1]) as world:
+        world.wait_query_connections()
         code = run_cases([a_trace_is_assembled_from_all_nodes_with_its_log_lines, a_search_applies_each_condition,
                           the_commands_take_ages_and_timestamps, a_search_matches_the_tags_of_a_process_and_shortens_long_names,
                           a_search_finds_a_trace_by_each_tag_that_it_shows, spans_keep_their_resource_also_beyond_the_limit_on_label_values,
