@@ -499,7 +499,8 @@ def a_service_sends_through_a_vpn_that_the_other_side_has_opened() -> None:
         other_side.bind((VISITOR, 4500))
         other_side.settimeout(1)
         other_side.sendto(b"?", (first.public, 4500))
-        first.sh(f"ip link add vpn up arp off type vxlan id 7 remote {VISITOR} dstport 4500 srcport 4500 4501; ip address add 192.0.2.1/24 dev vpn")
+        first.sh("setpriv --reuid 1 --inh-caps +net_admin --ambient-caps +net_admin "  # systemd-networkd is not root either
+                 f"ip link add vpn up arp off type vxlan id 7 remote {VISITOR} dstport 4500 srcport 4500 4501; ip address add 192.0.2.1/24 dev vpn")
         try:
             wait_until("the datagram arrives", datagram_arrives, 60)
         finally:

@@ -69,7 +69,8 @@ static void judge_listener(void *context, const struct listening_socket *socket)
     if (service.len == 0) {
         /* A packet that the kernel wraps for a VPN keeps its user, so the firewall would take it
          * for a service's response from the VPN's port. */
-        const bool may_be_vpn = closes_all && socket->is_udp && socket->uid == 0;
+        const bool may_be_vpn =
+            closes_all && socket->is_udp && !netplan_is_service_user(socket->uid);
         const bool stays_open = is_in_range ? !env->is_assigned_port(env->self, port) : may_be_vpn;
         *verdict = stays_open && *verdict == 0 ? NETPLAN_OPEN_PORT : *verdict;
     } else if (!is_in_range && closes_all) {
