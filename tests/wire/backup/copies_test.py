@@ -69,6 +69,7 @@ def through_tunnel(kind: str, args: list[str], data: bytes = b"", number: int = 
     """Sends `data` to a node, and returns all that it responds with."""
     key = node_key()
     opened = rig.ask(node(1).http, "POST", f"/v1/fleet/tunnels/{number}/{kind}", "".join(f"{arg}\0" for arg in args), key)
+    check(opened.status == 200, opened.text())
     target = f"/v1/fleet/tunnels/{number}/{opened.json()['tunnel']}"
     if data:
         rig.ask(node(1).http, "PUT", target, data, key)
@@ -179,6 +180,7 @@ def a_restarted_leader_gives_the_node_of_a_backup_time_to_respond() -> None:
 
     node(2).start()
     fleet.wait_settled()
+    fleet.wait_query_connections()  # Tunnels use the same connections.
     with contextlib.ExitStack() as stack:
         for one in fleet.nodes:  # The backup waits for this lock. A node creates the file for its first command.
             through_tunnel("backup-command", ["unschedule", "", "--"], number=one.number)
