@@ -423,6 +423,9 @@ class Production:
         }
         if self.clock:
             files["usr/local/bin/restic"] = RESTIC_WITH_CLOCK.format(file=self.clock.file)
+            # A plain touch leaves the time to the kernel, which does not follow the test's clock.
+            files["etc/systemd/system/flotilla-backup.service.d/clock.conf"] = (
+                '[Service]\nExecStartPost=/bin/touch --date "1 second ago" /var/lib/flotilla-backup/succeeded\n')
         if self._settings and name != "operator":
             lines = "".join(f"{key}: {value}\n" for key, value in self._settings.items())
             files["etc/flotilla/flotilla.yaml"] = (SOURCE / "system/flotilla.yaml").read_text() + lines

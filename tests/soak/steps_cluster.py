@@ -23,8 +23,8 @@ def read_node_names(world: World) -> None:
 
 
 def run_nightly_backup(world: World, machine: Machine) -> None:
-    """Does what the machine's timer would do. The kernel's timers and file times do not follow the test's clock."""
-    world.eventually(2, lambda: machine.sh(f"systemctl start flotilla-backup; touch --date=@{world.now():.0f} /var/lib/flotilla-backup/succeeded"))
+    """Does what the machine's timer would do. The kernel's timers do not follow the test's clock."""
+    world.eventually(2, lambda: machine.sh("systemctl start flotilla-backup"))
 
 
 def preview(turn: Turn) -> None:
