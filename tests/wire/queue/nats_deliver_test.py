@@ -496,10 +496,12 @@ def a_watch_gets_the_last_of_each_subject_and_then_what_comes(s):
 
 @both
 def flow_control_stops_a_subscriber_that_does_not_answer(s):
-    s.put(*["x" * 100000] * 40)
+    for _ in range(40):  # Under ThreadSanitizer, one burst of this size causes elections.
+        s.put("x" * 100000)
     s.cursor(deliver_subject=s.inbox, flow_control=True, idle_heartbeat=100 * MS)
-    got, request = 0, None
+    got, request, deadline = 0, None, time.monotonic() + 60 * rig.SLOWDOWN
     while "Nats-Consumer-Stalled" not in fields(msg := s.next()):
+        rig.check(time.monotonic() < deadline, f"the consumer has not stalled after {got} messages: {msg.headers}")
         got += bool(msg.data)
         request = msg.reply if summary(msg) == "100 FlowControl Request" else request
     equal(fields(msg)["Nats-Consumer-Stalled"], request)
@@ -507,8 +509,10 @@ def flow_control_stops_a_subscriber_that_does_not_answer(s):
     rig.check(got < 25 and s.info()["num_pending"] > 15, f"{got} have come")
     s.link.publish(request)
     while not (msg := s.next()).data or numbers(msg)[1] < 40:
-        if not msg.data and msg.reply:
-            s.link.publish(msg.reply)
+        rig.check(time.monotonic() < deadline, f"the consumer has not resumed: {msg.headers}")
+        # An election can lose a response, so NATS clients also respond to a stalled heartbeat.
+        if not msg.data and (subject := msg.reply or fields(msg).get("Nats-Consumer-Stalled")):
+            s.link.publish(subject)
 
 
 @ours
