@@ -153,6 +153,21 @@ def no_call_fails_while_only_the_raft_port_is_blocked() -> None:
             wait("its own registration stays", lambda: passing(third, "own"))
 
 
+def public_ports_are_probed_outside_the_tunnel() -> None:
+    first, second, third = site.machines
+
+    def blocked() -> set[str]:
+        listed = [one for problem in first.api("/v1/flotilla/problems")["problems"] for one in (problem, *problem["consequences"])]
+        return {one["subject"] for one in listed if one["code"] == "public_port_blocked"}
+
+    site.wait_healthy()
+    with filtering(third, "tcp dport 443 drop"), filtering(second, "meta l4proto udp drop"):
+        wait("only the blocked port is named", lambda: blocked() == {"n3"})
+        third.run("nft", "flush table inet fault")
+        wait("the blocked tunnel is not taken for a blocked port", lambda: not blocked())
+    wait("the tunnel works", lambda: passing(first, "api") == [1, 2, 3])
+
+
 def the_registrations_of_a_lost_machine_are_unlisted() -> None:
     first, second, third = site.machines
     site.wait_healthy()
@@ -170,4 +185,4 @@ def the_registrations_of_a_lost_machine_are_unlisted() -> None:
 
 if __name__ == "__main__":
     sys.exit(run_cases(site, [a_node_avoids_the_instances_behind_its_blocked_tunnel, no_call_fails_while_only_the_raft_port_is_blocked,
-                              the_registrations_of_a_lost_machine_are_unlisted]))
+                              public_ports_are_probed_outside_the_tunnel, the_registrations_of_a_lost_machine_are_unlisted]))

@@ -6,24 +6,30 @@
 #include "controller/controller.h"
 #include "gateway_set/gateway_set.h"
 #include "level/level.h"
+#include "netplan/netplan_probe.h"
 #include "node/node_ext.h"
 #include "peers/peers.h"
-#include "prober/prober.h"
 #include "problem_monitor/problem_monitor.h"
 #include "process/capture.h"
 #include "resolver/reach.h"
 #include "text/text.h"
 
 #include <assert.h>
+#include <unistd.h>
 
 static_assert((int)NODE_ID_MAX < (int)GATEWAY_SET_NODES, "node IDs index the set");
 
 enum {
     COMMAND_TIMEOUT_S = 60,
-    PROBE_INTERVAL_MS = 4000,
-    PROBE_TIMEOUT_MS = 2000,
-    PROBE_FAILURES = 2,
+    PROBE_FAILURES = 3,
     OUTPUT_SHOWN = 200
+};
+
+/* A connection to another node's public port. It carries no data. */
+struct port_probe {
+    bool is_sent;
+    int fd;
+    uint32_t failures; /* in a row */
 };
 
 struct gateway_failover {
@@ -33,8 +39,7 @@ struct gateway_failover {
     struct loop_timer timer;
     struct node_frame_handler handler;
     struct problem_source problems;
-    struct prober *prober;
-    struct probe *probes[GATEWAY_SET_NODES];
+    struct port_probe probes[GATEWAY_SET_NODES];
     struct gateway_set set;
     struct node_status status;
     raft_node_id old_node; /* a reachable node whose version sends no reports, or 0 */
@@ -59,29 +64,46 @@ static void update_own_address(const struct gateway_failover_cfg *cfg, struct ga
     }
 }
 
-static void on_probe_result(void *context, enum registry_status status, struct bytes output)
+static void cancel_probe(struct port_probe *probe)
 {
-    struct gateway_set_peer *peer = context;
-    (void)output;
-    if (status == REGISTRY_PASSING) {
-        peer->port = GATEWAY_PORT_OPEN;
-    } else if (peer->port == GATEWAY_PORT_OPEN) {
-        peer->port = GATEWAY_PORT_LOST;
+    if (probe->is_sent) {
+        (void)close(probe->fd);
+    }
+    probe->is_sent = false;
+}
+
+/* Without a private network, the server's connections to a member would use the tunnel, and so
+ * bypass the firewalls that visitors meet. The traffic class exempts a probe from that. */
+static void send_probe(struct port_probe *probe, const char *address)
+{
+    const int traffic_class = NETPLAN_PUBLIC_PROBE_TOS;
+    struct net_addr to;
+    cancel_probe(probe);
+    probe->is_sent = net_addr_parse(bytes_of_str(address), &to) == ERR_OK &&
+                     net_socket(&to, &probe->fd) == ERR_OK;
+    if (probe->is_sent) {
+        const bool is_v6 = to.sa.any.sa_family == AF_INET6;
+        (void)setsockopt(probe->fd, is_v6 ? IPPROTO_IPV6 : IPPROTO_IP, is_v6 ? IPV6_TCLASS : IP_TOS,
+                         &traffic_class, sizeof(traffic_class));
+        (void)connect(probe->fd, &to.sa.any, to.len); /* the next round sees a failure */
     }
 }
 
-static void restart_probe(struct gateway_failover *self, raft_node_id id)
+/* The kernel completes a probe between two rounds, so a busy server neither wakes up for it nor
+ * misjudges it. An open port is probed in every second round. */
+static void run_probe_round(struct port_probe *probe, struct gateway_set_peer *peer)
 {
-    struct gateway_set_peer *peer = &self->set.peers[id];
-    const struct registry_check check = {.type = REGISTRY_CHECK_TCP,
-                                         .status = REGISTRY_PASSING,
-                                         .def = {.tcp = bytes_of_str(peer->report.address),
-                                                 .interval_ms = PROBE_INTERVAL_MS,
-                                                 .timeout_ms = PROBE_TIMEOUT_MS,
-                                                 .failures_before_critical = PROBE_FAILURES}};
-    const struct probe_cfg cfg = {.check = &check, .on_verdict = on_probe_result, .self = peer};
-    probe_stop(self->probes[id]);
-    self->probes[id] = check.def.tcp.len > 0 ? probe_start(self->prober, &cfg) : NULL;
+    struct net_addr connected;
+    if (probe->is_sent && net_peer_addr(probe->fd, &connected) == ERR_OK) {
+        peer->port = GATEWAY_PORT_OPEN;
+        probe->failures = 0;
+        cancel_probe(probe);
+        return;
+    }
+    if (probe->is_sent && peer->port == GATEWAY_PORT_OPEN && ++probe->failures >= PROBE_FAILURES) {
+        peer->port = GATEWAY_PORT_LOST;
+    }
+    send_probe(probe, peer->report.address);
 }
 
 /* A node that returns is probed at once, because its port was closed while it was down. */
@@ -99,10 +121,10 @@ static void on_report(struct node_frame_handler *handler, raft_node_id from, str
     } else if (before.rounds_left > 0) {
         return;
     }
-    restart_probe(self, from);
+    send_probe(&self->probes[from], peer->report.address);
 }
 
-static void update_members(struct gateway_failover *self)
+static void probe_members(struct gateway_failover *self)
 {
     bool is_member[GATEWAY_SET_NODES] = {false};
     node_status_get(self->controller.edge, &self->status);
@@ -115,9 +137,10 @@ static void update_members(struct gateway_failover *self)
     for (raft_node_id id = 0; id < GATEWAY_SET_NODES; id++) {
         if (is_member[id]) {
             self->set.peers[id].is_member = true;
-        } else if (self->set.peers[id].is_member || self->probes[id] != NULL) {
+            run_probe_round(&self->probes[id], &self->set.peers[id]);
+        } else if (self->set.peers[id].is_member || self->probes[id].is_sent) {
             self->set.peers[id] = (struct gateway_set_peer){0};
-            restart_probe(self, id);
+            cancel_probe(&self->probes[id]);
         }
     }
 }
@@ -129,7 +152,7 @@ static void send_reports(struct gateway_failover *self)
     for (uint32_t i = 0; i < self->status.peer_count; i++) {
         const struct node_peer_status *peer = &self->status.peers[i];
         if (peer->connected && peer->level >= LEVEL_SIXTH &&
-            (takes_part || self->probes[peer->id] != NULL)) {
+            (takes_part || self->set.peers[peer->id].report.address[0] != '\0')) {
             gateway_set_write_report(&self->set, peer->id, &report);
             CHECK_OK(err_ignore(node_frame_send(self->controller.edge, peer->id,
                                                 PEERS_FRAME_GATEWAY, buf_bytes(&report)),
@@ -154,7 +177,7 @@ static void on_command_ended(void *context)
     }
     gateway_set_end_run(&self->set, self->failure.text[0] == '\0');
     if (self->is_closing) {
-        prober_close(self->prober, controller_end, self);
+        controller_end(self);
     }
 }
 
@@ -190,7 +213,7 @@ static void run_round(struct loop_timer *timer)
     struct gateway_failover *self = CONTAINER_OF(timer, struct gateway_failover, timer);
     struct gateway_set *set = &self->set;
     update_own_address(self->cfg, &set->own);
-    update_members(self);
+    probe_members(self);
     set->is_cut_off = node_is_cut_off(self->controller.node);
     set->own.missing_routes = self->readiness->missing_routes;
     set->own.missing_services = self->readiness->missing_services;
@@ -222,7 +245,6 @@ static enum err collect_problems(struct problem_source *source, struct problem_l
 static void open_failover(struct controller *controller)
 {
     struct gateway_failover *self = CONTAINER_OF(controller, struct gateway_failover, controller);
-    self->prober = prober_new(controller->loop, NULL);
     self->handler.frame = on_report;
     node_frame_handler_set(controller->node, PEERS_FRAME_GATEWAY, &self->handler);
     self->problems = (struct problem_source){.name = "failover", .collect = collect_problems};
@@ -237,13 +259,13 @@ static void close_failover(struct controller *controller)
     problem_source_remove(controller->node, &self->problems);
     loop_timer_cancel(controller->loop, &self->timer);
     for (size_t id = 0; id < GATEWAY_SET_NODES; id++) {
-        probe_stop(self->probes[id]);
+        cancel_probe(&self->probes[id]);
     }
     self->is_closing = true;
     if (self->set.is_running) {
         capture_kill(&self->capture);
     } else {
-        prober_close(self->prober, controller_end, self);
+        controller_end(self);
     }
 }
 

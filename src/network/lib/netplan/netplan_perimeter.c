@@ -10,6 +10,7 @@
  * Sources: nft(8), ip-rule(8), wg(8). */
 #include "netplan/netplan_guard.h"
 #include "netplan/netplan_priv.h"
+#include "netplan/netplan_probe.h"
 #include "text/text.h"
 
 #include <stdio.h>
@@ -491,6 +492,21 @@ static enum err write_named_user_rules(struct bytes plan, uint32_t owner, struct
     return ERR_OK;
 }
 
+/* A probe of a public port, and the gateway's response, take the path of a visitor. The response to
+ * a connection from the tunnel gets REPLY_MARK, and is then routed again. */
+static enum err write_public_probe_rules(uint32_t owner, struct buf *to)
+{
+    static const uint16_t PUBLIC_PORTS[] = {80, 443};
+    for (size_t i = 0; i < COUNT_OF(PUBLIC_PORTS); i++) {
+        TRY(buf_printf(
+            to, EXEMPT_RULE "iif lo " TCP " sport %u uidrange %u-%u fwmark 0/" REPLY_MARK "\n",
+            PUBLIC_PORTS[i], owner, owner));
+    }
+    return buf_printf(to,
+                      EXEMPT_RULE "iif lo " TCP " tos %#x uidrange %u-%u fwmark 0/" REPLY_MARK "\n",
+                      (unsigned)NETPLAN_PUBLIC_PROBE_TOS, owner, owner);
+}
+
 enum err netplan_write_routing_rules(struct bytes plan, uint32_t owner, struct buf *to)
 {
     struct reader r = reader_of(plan);
@@ -513,6 +529,7 @@ enum err netplan_write_routing_rules(struct bytes plan, uint32_t owner, struct b
         return ERR_OK;
     }
     TRY(write_service_rules(&t, owner, to));
+    TRY(write_public_probe_rules(owner, to));
     return write_named_user_rules(plan, owner, to);
 }
 
