@@ -151,6 +151,7 @@ def no_call_fails_while_only_the_raft_port_is_blocked() -> None:
             wait("the blocked port is reported", calls_succeed_and_the_cause_is_known)
             wait("only the needed instances stay", lambda: [passing(first, "pinned"), passing(third, "web"), passing(third, "api")] == [[3], [1], [3]])
             wait("its own registration stays", lambda: passing(third, "own"))
+            wait("ps qualifies the state", lambda: "pinned counts as down because n3 is unreachable" in site.flotilla("ps"))
 
 
 def public_ports_are_probed_outside_the_tunnel() -> None:

@@ -217,6 +217,22 @@ static int print_services(const struct cli_work *work, const json_t *services)
     return cli_print_grid(work, &grid);
 }
 
+/* If only the Raft port is blocked, calls still reach such an instance (ADR 0205). */
+static void print_unreported_instance(const struct cli_work *work, const json_t *service)
+{
+    const json_t *instances = json_object_get(service, "instances");
+    JSON_IN_FOREACH (one, instances) {
+        if (cli_fleet_field_is(one, "state", "ready") &&
+            cli_fleet_field_is(one, "node_state", "unseen")) {
+            cli_fleet_print(work,
+                            "%s counts as down because %s is unreachable, but may still serve "
+                            "there: flotilla status",
+                            client_text(service, "name"), client_text(one, "node"));
+            return;
+        }
+    }
+}
+
 static int print_ps(const struct cli_work *work, const json_t *services, const json_t *nodes)
 {
     if (json_array_size(services) == 0) {
@@ -237,6 +253,9 @@ static int print_ps(const struct cli_work *work, const json_t *services, const j
     JSON_IN_FOREACH (service, services) {
         const char *name = client_text(service, "name");
         cli_fleet_print_awaited_callers(work, service, NULL, 0);
+        if (cli_fleet_field_is(service, "state", "down")) {
+            print_unreported_instance(work, service);
+        }
         if (cli_fleet_field_is_truthy(service, "problem")) {
             char argument[CLI_FLEET_PATH_MAX];
             cli_fleet_print(work, "%s %s: flotilla why %s", name, describe_service_problem(service),
