@@ -21,7 +21,6 @@ static_assert((int)NODE_ID_MAX < (int)GATEWAY_SET_NODES, "node IDs index the set
 
 enum {
     COMMAND_TIMEOUT_S = 60,
-    PROBE_FAILURES = 3,
     OUTPUT_SHOWN = 200
 };
 
@@ -29,7 +28,6 @@ enum {
 struct port_probe {
     bool is_sent;
     int fd;
-    uint32_t failures; /* in a row */
 };
 
 struct gateway_failover {
@@ -94,16 +92,15 @@ static void send_probe(struct port_probe *probe, const char *address)
 static void run_probe_round(struct port_probe *probe, struct gateway_set_peer *peer)
 {
     struct net_addr connected;
-    if (probe->is_sent && net_peer_addr(probe->fd, &connected) == ERR_OK) {
-        peer->port = GATEWAY_PORT_OPEN;
-        probe->failures = 0;
+    const bool has_connected = probe->is_sent && net_peer_addr(probe->fd, &connected) == ERR_OK;
+    if (probe->is_sent) {
+        gateway_set_count_probe(peer, has_connected);
+    }
+    if (has_connected) {
         cancel_probe(probe);
-        return;
+    } else {
+        send_probe(probe, peer->report.address);
     }
-    if (probe->is_sent && peer->port == GATEWAY_PORT_OPEN && ++probe->failures >= PROBE_FAILURES) {
-        peer->port = GATEWAY_PORT_LOST;
-    }
-    send_probe(probe, peer->report.address);
 }
 
 /* A node that returns is probed at once, because its port was closed while it was down. */

@@ -12,9 +12,29 @@ enum {
     CURRENT_ROUNDS = 2,
     UNREADY_ROUNDS = CURRENT_ROUNDS + 1,
     STABLE_ROUNDS = 2,
+    FAILED_PROBES_MAX = 3,
+    /* Ten minutes. After that, reloading the nodes accepts a port that was closed on purpose. */
+    SUCCESS_ROUNDS = 300,
     RETRY_ROUNDS = 5, /* per failure in a row; enough for another node to take over */
     BACKOFF_MAX = 6
 };
+
+static void write_success(struct writer *w, struct gateway_probe_success success)
+{
+    write_u64(w, success.address_hash);
+    write_u32(w, success.rounds_left);
+}
+
+static struct gateway_probe_success read_success(struct reader *r)
+{
+    const uint64_t address_hash = read_u64(r);
+    return (struct gateway_probe_success){address_hash, read_u32(r)};
+}
+
+static void keep_newer(struct gateway_probe_success *kept, struct gateway_probe_success other)
+{
+    *kept = other.rounds_left > kept->rounds_left ? other : *kept;
+}
 
 void gateway_set_write_report(const struct gateway_set *set, uint32_t peer, struct buf *to)
 {
@@ -28,6 +48,8 @@ void gateway_set_write_report(const struct gateway_set *set, uint32_t peer, stru
     write_u32(&w, set->own.missing_services);
     write_u32(&w, set->own.runs);
     write_u8(&w, (uint8_t)set->peers[peer].port);
+    write_success(&w, set->peers[peer].success_at_peer);
+    write_success(&w, set->peers[peer].success_at_self);
     CHECK_OK(w.err);
 }
 
@@ -44,6 +66,8 @@ void gateway_set_read_report(struct gateway_set *set, uint32_t from, struct byte
     report.missing_services = read_u32(&r);
     report.runs = read_u32(&r);
     const uint8_t our_port = read_u8(&r);
+    const struct gateway_probe_success at_self = read_success(&r);
+    const struct gateway_probe_success at_peer = read_success(&r);
     if (!reader_ok(&r) || from >= GATEWAY_SET_NODES || our_port > GATEWAY_PORT_LOST ||
         bytes_to_cstr(address, report.address, sizeof(report.address)) != ERR_OK) {
         return;
@@ -55,6 +79,22 @@ void gateway_set_read_report(struct gateway_set *set, uint32_t from, struct byte
     peer->report = report;
     peer->our_port = (enum gateway_port_state)our_port;
     peer->rounds_left = SILENT_ROUNDS;
+    keep_newer(&peer->success_at_self, at_self);
+    keep_newer(&peer->success_at_peer, at_peer);
+}
+
+void gateway_set_count_probe(struct gateway_set_peer *peer, bool has_connected)
+{
+    const uint64_t hash = hash_bytes((struct hash_seed){0, 0}, bytes_of_str(peer->report.address));
+    struct gateway_probe_success *success = &peer->success_at_peer;
+    peer->failed_probes = has_connected ? 0 : peer->failed_probes + 1;
+    if (has_connected) {
+        peer->port = GATEWAY_PORT_OPEN;
+        *success = (struct gateway_probe_success){hash, SUCCESS_ROUNDS};
+    } else if (success->rounds_left > 0 && success->address_hash == hash &&
+               (peer->port == GATEWAY_PORT_UNKNOWN || peer->failed_probes >= FAILED_PROBES_MAX)) {
+        peer->port = GATEWAY_PORT_LOST;
+    }
 }
 
 /* Returns NULL unless the node is this one, or a member that reports. */
@@ -116,6 +156,8 @@ static void evaluate_own_gateway(struct gateway_set *set)
         struct gateway_set_peer *peer = &set->peers[id];
         if (peer->is_member) {
             peer->rounds_left -= peer->rounds_left > 0 ? 1 : 0;
+            peer->success_at_peer.rounds_left -= peer->success_at_peer.rounds_left > 0 ? 1 : 0;
+            peer->success_at_self.rounds_left -= peer->success_at_self.rounds_left > 0 ? 1 : 0;
             is_seen_as[peer->rounds_left > 0 ? peer->our_port : GATEWAY_PORT_UNKNOWN] = true;
         }
     }

@@ -17,7 +17,7 @@ enum {
 
 /* What one node knows of another node's public port. Reports contain these numbers. */
 enum gateway_port_state {
-    GATEWAY_PORT_UNKNOWN, /* no connection has ever succeeded */
+    GATEWAY_PORT_UNKNOWN, /* no successful connection is known */
     GATEWAY_PORT_OPEN,
     GATEWAY_PORT_LOST
 };
@@ -40,10 +40,19 @@ struct gateway_readiness {
     _Atomic bool is_unready;
 };
 
+/* A recent successful probe. Both nodes keep it, so that it survives a restart of either. */
+struct gateway_probe_success {
+    uint64_t address_hash;
+    uint32_t rounds_left;
+};
+
 struct gateway_set_peer {
     bool is_member;               /* set by the caller */
-    enum gateway_port_state port; /* set by the caller */
+    enum gateway_port_state port; /* the caller resets it when the address changes */
     enum gateway_port_state our_port;
+    uint32_t failed_probes; /* in a row */
+    struct gateway_probe_success success_at_peer;
+    struct gateway_probe_success success_at_self;
     uint32_t rounds_left; /* until the peer counts as silent */
     struct gateway_report report;
 };
@@ -69,6 +78,8 @@ struct gateway_set {
 void gateway_set_write_report(const struct gateway_set *set, uint32_t peer, struct buf *to);
 /* Stores a peer's report. A malformed report is ignored. */
 void gateway_set_read_report(struct gateway_set *set, uint32_t from, struct bytes body);
+/* Updates `port` with the result of a connection to the peer's public address. */
+void gateway_set_count_probe(struct gateway_set_peer *peer, bool has_connected);
 /* Ends a round, and updates `own`. If the result is true, at least one gateway works, and the
  * caller must run the command and then call gateway_set_end_run. */
 bool gateway_set_step(struct gateway_set *set);

@@ -146,6 +146,29 @@ static void a_port_is_blocked_if_a_node_has_lost_it_and_none_reaches_it(void **s
     assert_string_equal(records_after(SETTLED), "123");
 }
 
+static void restart_all_while_port_3_is_closed(void)
+{
+    for (uint32_t id = 1; id <= NODES; id++) {
+        for (uint32_t other = 1; other <= NODES; other++) {
+            world.sets[id].peers[other] = (struct gateway_set_peer){.is_member = other != id};
+        }
+        (void)records_after(1);
+        gateway_set_count_probe(&world.sets[1].peers[3], false);
+        (void)records_after(1);
+    }
+}
+
+static void a_rolling_restart_forgets_only_a_port_that_has_long_been_closed(void **state)
+{
+    (void)state;
+    gateway_set_count_probe(&world.sets[1].peers[3], true);
+    (void)records_after(1);
+    restart_all_while_port_3_is_closed();
+    assert_string_equal(records_after(400), "12");
+    restart_all_while_port_3_is_closed();
+    assert_string_equal(records_after(SETTLED), "123");
+}
+
 static void an_empty_set_is_never_published(void **state)
 {
     (void)state;
@@ -192,6 +215,8 @@ int main(void)
                                start_cluster),
         cmocka_unit_test_setup(without_a_quorum_only_newly_missing_services_count, start_cluster),
         cmocka_unit_test_setup(a_port_is_blocked_if_a_node_has_lost_it_and_none_reaches_it,
+                               start_cluster),
+        cmocka_unit_test_setup(a_rolling_restart_forgets_only_a_port_that_has_long_been_closed,
                                start_cluster),
         cmocka_unit_test_setup(an_empty_set_is_never_published, start_cluster),
         cmocka_unit_test_setup(another_node_takes_over_from_a_failing_command, start_cluster),
