@@ -184,8 +184,8 @@ export const cause = {
 export const step = {
   'Correct the cause. The node retries automatically. See docs/guides/failover.md.':
     '请排除原因，节点会自动重试。参见 docs/guides/failover.md。',
-  'Check the firewalls of that machine. If the change is intended, reload the other nodes.':
-    '请检查该机器的防火墙。如果是有意更改，请重新加载其他节点。',
+  'Check the firewalls of that machine. If the change is intended, wait ten minutes and reload the other nodes.':
+    '请检查该机器的防火墙。如果是有意更改，请等待十分钟后重新加载其他节点。',
   'Give its users a new token, and run "flotilla access token rm {0}".': '请为其使用者提供新令牌，然后运行“flotilla access token rm {0}”。',
   'Start the unreachable nodes or repair the network. If they are lost for good, see docs/guides/recovery.md.':
     '启动不可达的节点或修复网络。如果节点已无法恢复，请参阅 docs/guides/recovery.md。',

@@ -86,7 +86,8 @@
       IS_LOCAL | IS_PUBLIC | AFTER_NODE,                                                           \
       "The public port of {subject} is unreachable",                                               \
       "The other nodes can no longer connect to {address}, so visitors probably cannot either.",   \
-      "Check the firewalls of that machine. If the change is intended, reload the other nodes.")   \
+      "Check the firewalls of that machine. If the change is intended, wait ten minutes and "      \
+      "reload the other nodes.")                                                                   \
     X(PROBLEM_FAILOVER_FAILED, "failover_failed", NODE, WARNING, 0, IS_LOCAL | AFTER_QUORUM,       \
       "The failover command fails on {subject}",                                                   \
       "Visitors may be sent to machines that do not work. The cause: {detail}",                    \
