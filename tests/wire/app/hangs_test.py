@@ -68,6 +68,16 @@ def an_upgrade_and_a_reload_arm_the_watchdog() -> None:
         check("process_unresponsive" not in machine.log(), f"{machine} reports a hang")
 
 
+def a_repair_stays_listed_after_a_reload() -> None:
+    first = site.machines[0]
+    server = unit(first, "MainPID")
+    first.run("kill", "-STOP", pid_of(first, "flotilla-filter"))
+    wait_named((first, "flotilla-filter", RESUMED))
+    first.run("systemctl", "reload", "flotilla")
+    wait_until("a new server runs", lambda: unit(first, "MainPID") != server, LIMIT_S, 0.5)
+    wait_named((first, "flotilla-filter", RESUMED))
+
+
 def stopped_processes_cost_no_instance() -> None:
     first, second, third = site.machines
     before = instance_pids()
@@ -134,6 +144,6 @@ if __name__ == "__main__":
     if (old := released.program(released.FIFTH)) is None:
         sys.exit(rig.skip_all(released.why_missing()))
     site = Production(program=old, private_network=False)
-    sys.exit(run_cases(site, [an_upgrade_and_a_reload_arm_the_watchdog, stopped_processes_cost_no_instance,
+    sys.exit(run_cases(site, [an_upgrade_and_a_reload_arm_the_watchdog, a_repair_stays_listed_after_a_reload, stopped_processes_cost_no_instance,
                               hung_threads_and_helpers_cost_no_instance, a_hung_shim_does_not_block_a_release,
                               the_server_restarts_when_its_spawner_cannot_help, a_return_to_the_release_turns_the_watchdog_off]))

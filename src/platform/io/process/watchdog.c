@@ -51,12 +51,14 @@ static struct {
     atomic_uint doublings;
     pthread_mutex_t lock; /* guards the fields below */
     bool is_armed;
+    char last_repair[WATCHDOG_PART_BYTES]; /* the text of the record for a reload */
     struct watchdog_incident incidents[WATCHDOG_INCIDENTS];
 } watchdog = {.lock = PTHREAD_MUTEX_INITIALIZER};
 
 /* ---- incidents ------------------------------------------------------------------------------- */
 
-static void list_incident(const char *part, enum watchdog_outcome outcome, bool *ret_is_repeated)
+static void list_incident(const char *part, enum watchdog_outcome outcome, clk_ns until,
+                          bool *ret_is_repeated)
 {
     const clk_ns now = loop_clock();
     mutex_lock(&watchdog.lock);
@@ -71,14 +73,18 @@ static void list_incident(const char *part, enum watchdog_outcome outcome, bool 
                        now < slot->listed_until;
     (void)snprintf(slot->part, sizeof(slot->part), "%s", part);
     slot->detail = DETAILS[outcome];
-    slot->listed_until = now + LISTED_TIME;
+    slot->listed_until = until;
+    if (outcome != WATCHDOG_HANGS) {
+        (void)snprintf(watchdog.last_repair, sizeof(watchdog.last_repair), "0 =%u %llu %.90s",
+                       (unsigned)outcome, (unsigned long long)until, part);
+    }
     mutex_unlock(&watchdog.lock);
 }
 
 void watchdog_report(const char *part, enum watchdog_outcome outcome)
 {
     bool is_repeated = false;
-    list_incident(part, outcome, &is_repeated);
+    list_incident(part, outcome, loop_clock() + LISTED_TIME, &is_repeated);
     if (outcome != WATCHDOG_HANGS || !is_repeated) {
         log_event(LOG_PROCESS_UNRESPONSIVE, "part=%s detail=%s", part, DETAILS[outcome]);
     }
@@ -111,11 +117,31 @@ static const char *read_record(char text[WATCHDOG_PART_BYTES])
     return part + strspn(part, " ");
 }
 
+/* A reload must not hide a repair that is still listed. Its record is "0 =OUTCOME UNTIL PART", and
+ * `text` starts after the "=". All processes share the clock, until the machine restarts. */
+static void list_inherited_repair(const char *text)
+{
+    char *rest = NULL;
+    bool is_repeated = false;
+    const unsigned long outcome = strtoul(text, &rest, 10);
+    const clk_ns until = strtoull(rest, &rest, 10);
+    const clk_ns now = loop_clock();
+    if (outcome < WATCHDOG_OUTCOMES && until > now && until <= now + LISTED_TIME) {
+        list_incident(rest + strspn(rest, " "), (enum watchdog_outcome)outcome, until,
+                      &is_repeated);
+    }
+}
+
 void watchdog_report_record(void)
 {
     char text[WATCHDOG_PART_BYTES];
     const char *part = read_record(text);
-    if (part != NULL && unlink(watchdog.record) == 0) {
+    if (part == NULL || unlink(watchdog.record) != 0) {
+        return;
+    }
+    if (part[0] == '=') {
+        list_inherited_repair(part + 1);
+    } else {
         watchdog_report(part, WATCHDOG_RESTARTED);
     }
 }
@@ -207,6 +233,12 @@ void watchdog_arm(void)
 void watchdog_set_successor(pid_t pid)
 {
     watchdog.successor = pid;
+    mutex_lock(&watchdog.lock);
+    if (pid != 0 && watchdog.last_repair[0] != '\0') {
+        const int rc = symlink(watchdog.last_repair, watchdog.record);
+        (void)rc; /* without the record, only the log shows the repair */
+    }
+    mutex_unlock(&watchdog.lock);
 }
 
 void watchdog_hand_over(pid_t heir)
