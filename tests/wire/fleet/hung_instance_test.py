@@ -7,6 +7,7 @@ All faults begin together, so that the cases share their waiting time.
 import contextlib
 import os
 import pathlib
+import shutil
 import signal
 import socket
 import sys
@@ -15,7 +16,7 @@ from typing import Any
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / "lib"))
 import rig  # noqa: E402
-from fleet_rig import Fleet, has_ended  # noqa: E402
+from fleet_rig import Fleet, can_isolate, has_ended  # noqa: E402
 from rig import check, run_cases, wait_until  # noqa: E402
 
 # Has one thread. GET /N takes N seconds.
@@ -37,6 +38,7 @@ SERVICES: dict[str, dict[str, Any]] = {
     "upload": {}, "workers": {"scale": 2, "protocol": "http1", "listen": "none", "run": "sleep 3600; true"},
 }
 HUNG = ("caller", "single", "pair")
+HIDE_PROCESSES = ("unshare", "--mount", "sh", "-c", 'mount -t proc -o hidepid=2 proc /proc && exec "$@"', "sh")
 LIMIT_S = 240
 first: dict[str, list[Any]] = {}
 upload_ends = threading.Event()
@@ -72,6 +74,17 @@ def call_and_find_hangs() -> bool:
     for name in ("busy", *HUNG):
         responds(name)
     return all(hang_of(name) or has_ended(first[name][0]["pid"]) for name in HUNG)
+
+
+def start_nodes() -> None:
+    """Hides the instances from their servers where possible, as the unit's ProtectProc= does."""
+    fleet.root.chmod(0o755)
+    for node in fleet.nodes:
+        if can_isolate():
+            node.directory.mkdir()
+            shutil.chown(node.directory, "daemon", "daemon")
+        node.start(HIDE_PROCESSES if can_isolate() else ())
+    fleet.wait_settled()
 
 
 def begin_faults() -> None:
@@ -127,7 +140,10 @@ def a_hang_can_end_while_the_server_is_down() -> None:
 
 
 if __name__ == "__main__":
-    with Fleet(sys.argv[1], 3) as fleet:
+    fleet = Fleet(sys.argv[1], 3)
+    fleet.start_at_once = False
+    with fleet:
+        start_nodes()
         begin_faults()
         sys.exit(run_cases([stopped_workers_are_restarted, hung_instances_are_restarted,
                             an_instance_that_serves_only_abandoned_requests_keeps_running, an_instance_that_reads_a_long_upload_keeps_running,

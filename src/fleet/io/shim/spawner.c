@@ -4,6 +4,7 @@
 
 #include "container/container.h"
 #include "process/owner.h"
+#include "process/stall.h"
 #include "process/watchdog.h"
 #include "shim/client_priv.h"
 
@@ -90,14 +91,21 @@ static enum wire_dedicated_user_support query_isolation_support(struct spawner *
     int pair[2];
     uint8_t packet[WIRE_PACKET_MAX];
     struct wire_message message = {.kind = WIRE_ISOLATION};
+    struct wire_passed_fds procfs = {0};
     if (socketpair(AF_UNIX, SOCK_SEQPACKET | SOCK_CLOEXEC, 0, pair) != 0) {
         return WIRE_ISOLATION_UNKNOWN;
     }
     enum err err = wire_send(spawner->fd, &message, &(struct wire_passed_fds){{pair[1]}, 1});
     wire_close_fd(&pair[1]);
-    bool has_reply =
-        err == ERR_OK && poll(&(struct pollfd){pair[0], POLLIN, 0}, 1, REPLY_WAIT_MS) == 1 &&
-        wire_receive(pair[0], packet, &message, NULL) == ERR_OK && message.kind == WIRE_ISOLATION;
+    bool has_reply = err == ERR_OK &&
+                     poll(&(struct pollfd){pair[0], POLLIN, 0}, 1, REPLY_WAIT_MS) == 1 &&
+                     wire_receive(pair[0], packet, &message, &procfs) == ERR_OK &&
+                     message.kind == WIRE_ISOLATION;
+    if (has_reply && procfs.count == 1) {
+        stall_adopt_procfs(procfs.fds[0]);
+    } else {
+        wire_fds_close(&procfs);
+    }
     wire_close_fd(&pair[0]);
     spawner->is_old = !has_reply || message.spec_version < WIRE_SPEC_CONTAINERS;
     return has_reply ? message.isolation : WIRE_ISOLATION_UNKNOWN;

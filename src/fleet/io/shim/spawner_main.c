@@ -15,6 +15,7 @@
 
 #include <signal.h>
 #include <stdio.h>
+#include <sys/mount.h>
 #include <sys/prctl.h>
 #include <sys/signalfd.h>
 #include <sys/stat.h>
@@ -85,6 +86,23 @@ static _Noreturn void serve_request_in_child(const struct wire_message *message,
     _exit(wire_send(fds->fds[WIRE_FD_LISTENER], message, NULL) == ERR_OK ? 0 : 1);
 }
 
+/* The unit's ProtectProc= hides the instances from each other, but also from the server, which must
+ * observe their progress. Returns a read-only proc file system that shows only processes, but those
+ * of all users, or -1. It has no mount point, so only the descriptor's holder can use it. */
+static int mount_procfs_for_server(void)
+{
+    int root = -1;
+    int context = fsopen("proc", FSOPEN_CLOEXEC);
+    if (context >= 0 && fsconfig(context, FSCONFIG_SET_STRING, "subset", "pid", 0) == 0 &&
+        fsconfig(context, FSCONFIG_CMD_CREATE, NULL, NULL, 0) == 0) {
+        root =
+            fsmount(context, FSMOUNT_CLOEXEC,
+                    MOUNT_ATTR_RDONLY | MOUNT_ATTR_NOSUID | MOUNT_ATTR_NODEV | MOUNT_ATTR_NOEXEC);
+    }
+    wire_close_fd(&context);
+    return root;
+}
+
 static void send_isolation_support(int fd)
 {
     if (spawning.isolation == WIRE_ISOLATION_UNKNOWN) {
@@ -92,8 +110,10 @@ static void send_isolation_support(int fd)
     }
     const struct wire_message reply = {
         .kind = WIRE_ISOLATION, .isolation = spawning.isolation, .spec_version = WIRE_SPEC_VERSION};
-    enum err err = wire_send(fd, &reply, NULL);
+    struct wire_passed_fds procfs = {{mount_procfs_for_server()}, 1};
+    enum err err = wire_send(fd, &reply, procfs.fds[0] >= 0 ? &procfs : NULL);
     (void)err; /* a failure means that the server has stopped waiting */
+    wire_fds_close(&procfs);
 }
 
 /* Receives and dispatches one request. If the request cannot be served, its descriptors are closed,

@@ -1,4 +1,4 @@
-/* The spawner's part in watching for hangs (ADR 0191). The server can neither see nor signal the
+/* The spawner's part in watching for hangs (ADR 0191). The server cannot signal the
  * processes of root, so the spawner does that for it, for the node's own helper processes only.
  *
  * A server without root could not replace a root spawner. Such a spawner therefore keeps a *spare*:

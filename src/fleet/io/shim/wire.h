@@ -9,7 +9,8 @@
  * ignored.
  *
  *   server -> spawner   START name and CLEANUP name, with descriptors; ISOLATION, with a socket
- *   spawner -> server   ISOLATION, over that socket. An older spawner only closes the socket
+ *   spawner -> server   ISOLATION, over that socket, with a proc file system if it can mount one.
+ *                       An older spawner only closes the socket
  *   server -> spawner   VOLUME, with descriptors (volumes.c)
  *   server -> spawner   LAYER, with descriptors (layers_request.h)
  *   server -> spawner   ROUTER, with a listening socket and the shims' directory

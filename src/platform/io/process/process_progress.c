@@ -8,6 +8,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <unistd.h>
 
 enum {
     WRAPPERS_MAX = 8,
@@ -61,9 +62,13 @@ struct thread_scan {
 static void scan_threads(pid_t pid, int depth, struct thread_scan *scan)
 {
     char text[1024];
-    (void)snprintf(text, sizeof(text), "/proc/%d/task", (int)pid);
-    DIR *threads = depth < WRAPPERS_MAX ? opendir(text) : NULL;
+    const int fd = depth < WRAPPERS_MAX ? stall_open_task_file(pid, "..") : -1;
+    if (fd < 0) {
+        return;
+    }
+    DIR *threads = fdopendir(fd);
     if (threads == NULL) {
+        (void)close(fd);
         return;
     }
     for (const struct dirent *entry;
@@ -99,9 +104,13 @@ static void read_sockets(pid_t pid, const char *table, uint16_t port, struct pro
 {
     char line[256];
     struct writer w = writer_of(&to->abandoned);
-    (void)snprintf(line, sizeof(line), "/proc/%d/net/%s", (int)pid, table);
-    FILE *file = fopen(line, "re");
+    const int fd = stall_open_task_file(pid, table);
+    if (fd < 0) {
+        return;
+    }
+    FILE *file = fdopen(fd, "r");
     if (file == NULL) {
+        (void)close(fd);
         return;
     }
     while (fgets(line, sizeof(line), file) != NULL) {
@@ -129,8 +138,8 @@ bool process_update_backlog(pid_t pid, uint16_t port, struct process_backlog *ba
     struct process_backlog now = {0};
     struct buf *before = &backlog->abandoned;
     buf_init(&now.abandoned, SIZE_MAX); /* bounded by the server's descriptors */
-    read_sockets(pid, "tcp", port, &now);
-    read_sockets(pid, "tcp6", port, &now);
+    read_sockets(pid, "net/tcp", port, &now);
+    read_sockets(pid, "net/tcp6", port, &now);
     /* The kernel lists the remaining sockets in the same order. */
     size_t kept = 0;
     for (size_t at = 0; at < now.abandoned.len && kept < before->len; at += sizeof(uint64_t)) {

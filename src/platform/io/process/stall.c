@@ -5,6 +5,7 @@
 
 #include <fcntl.h>
 #include <linux/sockios.h>
+#include <stdatomic.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -22,11 +23,28 @@ enum {
     CHECKS_TO_FORGET = 300
 };
 
-const char *stall_read_task_file(pid_t task, const char *name, char *dest, size_t size)
+static atomic_int adopted_procfs = AT_FDCWD;
+
+void stall_adopt_procfs(int fd)
+{
+    int unset = AT_FDCWD;
+    if (!atomic_compare_exchange_strong(&adopted_procfs, &unset, fd)) {
+        (void)close(fd);
+    }
+}
+
+int stall_open_task_file(pid_t task, const char *name)
 {
     char path[64];
-    (void)snprintf(path, sizeof(path), "/proc/%d/task/%d/%s", (int)task, (int)task, name);
-    const int fd = open(path, O_RDONLY | O_CLOEXEC);
+    const int procfs = atomic_load(&adopted_procfs);
+    (void)snprintf(path, sizeof(path), "%s%d/task/%d/%s", procfs == AT_FDCWD ? "/proc/" : "",
+                   (int)task, (int)task, name);
+    return openat(procfs, path, O_RDONLY | O_CLOEXEC);
+}
+
+const char *stall_read_task_file(pid_t task, const char *name, char *dest, size_t size)
+{
+    const int fd = stall_open_task_file(task, name);
     dest[0] = '\0';
     if (fd >= 0) {
         const ssize_t len = read(fd, dest, size - 1);

@@ -19,6 +19,11 @@ struct stall_task {
     clk_ns cpu;
 };
 
+/* Takes ownership of `fd`, the root of a proc file system, and uses it instead of /proc from now
+ * on. Only the first call has an effect. */
+void stall_adopt_procfs(int fd);
+/* Opens the task's file `name` in /proc for reading. Returns -1 on failure. */
+int stall_open_task_file(pid_t task, const char *name);
 /* Reads the start of the task's file `name` in /proc. Returns `dest`, which is "" on failure. */
 const char *stall_read_task_file(pid_t task, const char *name, char *dest, size_t size);
 struct stall_task stall_read_task(pid_t task);
