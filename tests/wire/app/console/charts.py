@@ -205,10 +205,10 @@ def dashboards_measure_a_new_process_over_the_time_that_has_data(world: World, t
       .then(async ([{ BUILT_IN }, { evaluate }, { finerRange }]) => {
         const panel = BUILT_IN.at(-1).content.panels.find(one => one.title === 'CPU cores');
         const queries = panel.queries.map(({ query }) => ({ query: query.replaceAll('$job', 'ch-young').replaceAll('$instance', 'a') }));
-        const day = { since: '24h', span: 86_400_000, until: 0 };
+        const day = { since: '24h', span: 86_400_000, until: NOW };
         const finer = finerRange(day, await evaluate({ ...panel, queries }, {}, day));
         return finer && (await evaluate({ ...panel, queries }, {}, finer)).series[0].points.map(([, value]) => value);
-      })"""
+      })""".replace("NOW", str(now * 1000))
     values = tab.until("the rates", lambda: tab.js(read))
     check(len(values) > 2 and {round(value, 3) for value in values} == {0.25}, values)
 
