@@ -146,7 +146,7 @@ static enum err stop_at_unlimited_token(void *context, const struct access_objec
 /* Returns ERR_EXISTS if a deploy token may run services as the node's user. */
 static enum err find_unlimited_deploy_token(struct table_txn *txn)
 {
-    struct deploy_policies policies = {0};
+    struct deploy_policies policies = {.deploy.kind = ACCESS_POLICY};
     TRY(access_find_by_name(txn, ACCESS_POLICY, BYTES_LITERAL(ACCESS_POLICY_DEPLOY),
                             &policies.deploy));
     TRY(err_ignore(access_find_by_name(txn, ACCESS_POLICY,
