@@ -493,7 +493,8 @@ static enum err write_named_user_rules(struct bytes plan, uint32_t owner, struct
 }
 
 /* A probe of a public port, and the gateway's response, take the path of a visitor. The response to
- * a connection from the tunnel gets REPLY_MARK, and is then routed again. */
+ * a connection from the tunnel gets REPLY_MARK, and is then routed again. Only the reload guard
+ * stops that response while the table is missing, so these rules require the guard. */
 static enum err write_public_probe_rules(uint32_t owner, struct buf *to)
 {
     static const uint16_t PUBLIC_PORTS[] = {80, 443};
@@ -529,7 +530,7 @@ enum err netplan_write_routing_rules(struct bytes plan, uint32_t owner, struct b
         return ERR_OK;
     }
     TRY(write_service_rules(&t, owner, to));
-    TRY(write_public_probe_rules(owner, to));
+    TRY(t.own.has_backstop ? write_public_probe_rules(owner, to) : ERR_OK);
     return write_named_user_rules(plan, owner, to);
 }
 

@@ -402,6 +402,23 @@ static void the_tunnel_does_not_depend_on_the_instances_of_isolated_projects(voi
     buf_done(&entries);
 }
 
+static void gateway_responses_leave_the_tunnel_only_with_a_reload_guard(void **state)
+{
+    (void)state;
+    for (int has_guard = 0; has_guard <= 1; has_guard++) {
+        struct buf rules;
+        buf_clear(&plan);
+        ADD(NETPLAN_PORT_RANGE, .port_range = {.first = SLOT, .last = SLOT});
+        ADD(NETPLAN_TUNNEL,
+            .tunnel = {.address = "192.0.2.1", .is_active = true, .has_backstop = has_guard});
+        buf_init(&rules, NETPLAN_BYTES_MAX);
+        CHECK_OK(netplan_write_routing_rules(buf_bytes(&plan), 1, &rules));
+        assert_int_equal(memmem(rules.data, rules.len, "sport 80 ", strlen("sport 80 ")) != NULL,
+                         has_guard);
+        buf_done(&rules);
+    }
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -420,6 +437,7 @@ int main(void)
         TEST(a_node_without_containers_filters_datagrams_to_the_overlay),
         TEST(unknown_ports_are_closed_to_all_callers_only_at_scanned_addresses),
         TEST(the_tunnel_does_not_depend_on_the_instances_of_isolated_projects),
+        TEST(gateway_responses_leave_the_tunnel_only_with_a_reload_guard),
         TEST(only_addresses_enter_the_firewall),
         TEST(a_plan_cannot_divert_the_traffic_of_other_programs),
         TEST(rules_exist_only_with_a_container_and_hold_no_text_of_the_plan)};
