@@ -27,6 +27,7 @@ enum {
 /* A connection to another node's public port. It carries no data. */
 struct port_probe {
     bool is_sent;
+    bool is_recent; /* sent since the last round, so it may not have had time to complete */
     int fd;
 };
 
@@ -93,6 +94,11 @@ static void run_probe_round(struct port_probe *probe, struct gateway_set_peer *p
 {
     struct net_addr connected;
     const bool has_connected = probe->is_sent && net_peer_addr(probe->fd, &connected) == ERR_OK;
+    const bool is_pending = probe->is_recent && !has_connected;
+    probe->is_recent = false;
+    if (is_pending) {
+        return;
+    }
     if (probe->is_sent) {
         gateway_set_count_probe(peer, has_connected);
     }
@@ -119,6 +125,7 @@ static void on_report(struct node_frame_handler *handler, raft_node_id from, str
         return;
     }
     send_probe(&self->probes[from], peer->report.address);
+    self->probes[from].is_recent = true;
 }
 
 static void probe_members(struct gateway_failover *self)
