@@ -8,6 +8,7 @@
 #include "manifest/manifest_database.h"
 #include "network/router.h"
 #include "problem/problem_outage.h"
+#include "process/stall.h"
 #include "process/watchdog.h"
 #include "service_health/service_health.h"
 #include "shim/spawner.h"
@@ -159,6 +160,15 @@ static uint16_t listening_port(const struct supervised_instance *it)
     return it->memo.mapped_count > 0 ? it->memo.mapped[0].number : it->ports[0].number;
 }
 
+/* A spawner of an older version does not let the server see past ProtectProc=. Overload would then
+ * look like a hang. */
+static bool is_hidden(const struct supervised_instance *it)
+{
+    char text[2];
+    const pid_t pid = (pid_t)shim_status(it->shim)->pid;
+    return stall_read_task_file(pid, "stat", text, sizeof(text))[0] == '\0';
+}
+
 /* True if connections have waited since the last check, and the server has not worked on them. */
 static bool is_backlog_stuck(struct supervised_instance *it, pid_t program)
 {
@@ -236,8 +246,8 @@ static struct hang_observation observe_instance(struct supervised_instance *it)
         buf_done(&it->progress.backlog.abandoned);
         it->progress.backlog.unaccepted = 0;
     } else if (is_inspection_due && hang->verdict != HANG_AWAITS_DEPENDENCY) {
-        seen.has_worked =
-            process_update_backlog(program, listening_port(it), &it->progress.backlog);
+        seen.has_worked = is_hidden(it) || process_update_backlog(program, listening_port(it),
+                                                                  &it->progress.backlog);
     }
     return seen;
 }
