@@ -113,8 +113,12 @@ static const char *read_record(char text[WATCHDOG_PART_BYTES])
         return NULL;
     }
     text[len] = '\0';
-    watchdog.doublings = (unsigned)min_u64(strtoul(text, &part, 10), DOUBLINGS_MAX);
-    return part + strspn(part, " ");
+    const unsigned long doublings = strtoul(text, &part, 10);
+    part += strspn(part, " ");
+    if (part[0] != '=') { /* after a failed reload, a server reads its own record of a repair */
+        watchdog.doublings = (unsigned)min_u64(doublings, DOUBLINGS_MAX);
+    }
+    return part;
 }
 
 /* A reload must not hide a repair that is still listed. Its record is "0 =OUTCOME UNTIL PART", and
