@@ -37,6 +37,7 @@ rows = {
   'wire_processes_upgrade': {'tags': ['released'], 'timeout': 600},
   'wire_project': {},
   'wire_project_telemetry': {},
+  'wire_published_hang': {'timeout': 600},
   'wire_rebalance': {},
   'wire_release_storage': {'timeout': 400},
   'wire_resources': {'timeout': 600, 'tags': ['unsanitized']},

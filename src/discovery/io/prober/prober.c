@@ -186,6 +186,7 @@ static void start_attempt(struct probe *probe)
     suspicion_start_attempt(&probe->attempts, loop_now(prober->loop),
                             loop_suspicion_lag(prober->loop));
     probe->has_run = true;
+    probe->was_refused = false;
     probe->untried = probe->other_count;
     probe->state = PROBE_RUNNING;
     if (probe->kind == &PROBE_SCRIPT) {
@@ -360,6 +361,7 @@ void probe_try_next_address_or_fail(struct probe *probe, enum err err, const cha
         loop_now(probe->prober->loop) - probe->attempts.started_at >= CLK_MS(probe->def.timeout_ms);
     if ((err == ERR_TIMEOUT && is_late) || err == ERR_FULL || probe->is_stopped ||
         probe->untried == 0 || refusal[0] != '\0') {
+        probe->was_refused = err == ERR_REFUSED;
         probe_fail(probe, refusal[0] != '\0' ? refusal : probe_error_text(err));
         return;
     }
@@ -517,6 +519,11 @@ void probe_adjust(struct probe *probe, const struct registry_check *check)
     probe->def.failures_before_warning = check->def.failures_before_warning;
     probe->def.output_max = check->def.output_max;
     probe->status = check->status;
+}
+
+bool probe_was_refused(const struct probe *probe)
+{
+    return probe->was_refused;
 }
 
 void probe_again(struct probe *probe)

@@ -73,6 +73,8 @@ struct probe *probe_start(struct prober *prober, const struct probe_cfg *cfg);
 /* Stops a probe: on_verdict is not called again, and a running script is killed with its children.
  * Accepts NULL. */
 void probe_stop(struct probe *probe);
+/* True if the target has refused the connection of the last attempt. */
+bool probe_was_refused(const struct probe *probe);
 /* True if `check` would be probed in the same way as the probe's own check. Only thresholds, output
  * limit and status may differ. */
 bool probe_is_like(const struct probe *probe, const struct registry_check *check);

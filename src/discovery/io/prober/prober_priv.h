@@ -94,6 +94,7 @@ struct probe {
     uint32_t successes;
     uint32_t failures;
     bool has_run;
+    bool was_refused; /* the last attempt's connection */
     /* The check has been passing or warning since it started here or was last registered. */
     bool has_passed;
     bool is_spread;  /* the probe has been given its random offset within the interval */

@@ -143,13 +143,17 @@ static bool accepts_progress_probe(const struct supervised_instance *it)
            (it->lifecycle.has_served || m->health.ready.notify) && it->ports[0].number != 0;
 }
 
+static bool is_request_overdue(const struct supervised_instance *it)
+{
+    return load_report_has_activity(it->supervisor->deps.reporter, it->id, false);
+}
+
 /* No gateway sees the calls of discovery clients or those to a published port, and none calls an
  * instance that is not ready. */
 static bool is_response_awaited(const struct supervised_instance *it)
 {
-    const struct supervisor *s = it->supervisor;
-    return load_report_has_activity(s->deps.reporter, it->id, false) ||
-           (s->hangs.checks % DIRECT_PROBE_EVERY == 0 &&
+    return is_request_overdue(it) ||
+           (it->supervisor->hangs.checks % DIRECT_PROBE_EVERY == 0 &&
             (it->lifecycle.ready_fails > 0 ||
              (it->manifest.publish.count > 0 && it->manifest.proxy_protocol.count == 0) ||
              direct_callers_exist(&it->callers, supervised_loop_time(it))));
@@ -242,6 +246,7 @@ static struct hang_observation observe_instance(struct supervised_instance *it)
         it->progress.has_responded || load_report_has_activity(s->deps.reporter, it->id, true);
     seen.is_awaited = is_response_awaited(it);
     it->progress.has_responded = false;
+    supervised_adapt_progress_probe(it, seen.has_responded);
     if (!hang->is_suspect || seen.has_responded) {
         buf_done(&it->progress.backlog.abandoned);
         it->progress.backlog.unaccepted = 0;
@@ -300,7 +305,8 @@ static void check_instance(struct supervised_instance *it, bool is_node_overload
     }
     hang_update(hang, &it->progress.backoff, &seen);
     if (hang->is_suspect && accepts_progress_probe(it)) {
-        supervised_probe_progress(it);
+        supervised_probe_progress(it, hang->silence == 0 && !is_request_overdue(it) &&
+                                          it->lifecycle.ready_fails == 0);
     }
     if (hang->verdict != HANG_NONE) {
         describe_hang(it, health.down_dependency);

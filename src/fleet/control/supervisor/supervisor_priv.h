@@ -116,6 +116,9 @@ struct supervised_probe {
 struct supervised_progress {
     struct supervised_probe probe; /* any response passes */
     bool has_responded;            /* to that probe, since the last check */
+    bool has_ever_responded;       /* to that probe, in the current process */
+    bool is_probe_routine;         /* nothing had failed when the probe was sent */
+    bool skips_handlers;           /* the process has no handler for the probe's path */
     bool is_hang_reported;         /* in the fleet table */
     uint32_t stalled_checks;       /* of a TCP server, in a row */
     const char *stall;             /* the evidence of the last such check */
@@ -545,7 +548,9 @@ void supervised_mark_ready_without_probe(struct supervised_instance *it);
 /* Schedules or cancels the instance's probes, as the state machine in lifecycle.h requires. */
 void supervised_probes_schedule(struct supervised_instance *it);
 /* Sends the probe of the check for hangs, unless it is in flight. */
-void supervised_probe_progress(struct supervised_instance *it);
+void supervised_probe_progress(struct supervised_instance *it, bool is_routine);
+/* Changes that probe if the server seems to ignore its path. Call it at every check. */
+void supervised_adapt_progress_probe(struct supervised_instance *it, bool has_other_response);
 void supervised_probes_cancel(struct supervised_instance *it);
 void supervised_on_probe_result(struct supervised_instance *it, enum lifecycle_probe_kind probe,
                                 bool passes, struct bytes text);

@@ -33,6 +33,8 @@
 /* Frameworks respond to an unknown path without running a handler that needs another service. */
 #define PROGRESS_PATH    "/.well-known/flotilla-probe"
 #define PROGRESS_TIMEOUT CLK_S(30)
+/* A server that has never responded to that path may ignore it. This is well before a verdict. */
+#define PROGRESS_IGNORED_AFTER CLK_S(4)
 
 enum {
     PROBE_MESSAGE_MAX = 768,
@@ -262,16 +264,17 @@ static bool has_any_response(const struct probe_request *request)
 {
     const clk_ns waited =
         supervised_loop_time(request->probe->instance) - request->probe->attempts.started_at;
-    return request->kind == LIFECYCLE_METHOD_GRPC
-               ? waited < PROGRESS_TIMEOUT / 2
-               : request->result != ERR_TIMEOUT && request->result != ERR_REFUSED;
+    return request->result != ERR_TIMEOUT && request->result != ERR_REFUSED &&
+           (request->kind != LIFECYCLE_METHOD_GRPC || waited < PROGRESS_TIMEOUT / 2);
 }
 
 static void finish_probe_request(struct probe_request *request, bool passes)
 {
     struct supervised_probe *probe = request->probe;
     if (probe != NULL && probe == &probe->instance->progress.probe) {
-        probe->instance->progress.has_responded = has_any_response(request);
+        struct supervised_progress *progress = &probe->instance->progress;
+        progress->has_responded = has_any_response(request);
+        progress->has_ever_responded |= progress->has_responded;
         probe->request = NULL;
     } else if (probe != NULL) {
         char text[PROBE_MESSAGE_MAX] = "";
@@ -348,6 +351,7 @@ static void on_probe_timeout(struct loop_timer *timer)
 static void on_grpc_health_result(void *self, enum registry_status status, struct bytes output)
 {
     struct probe_request *request = self;
+    request->result = probe_was_refused(request->call) ? ERR_REFUSED : ERR_OK;
     probe_stop(request->call);
     request->output = output;
     finish_probe_request(request, status == REGISTRY_PASSING);
@@ -387,6 +391,8 @@ static void start_network_probe(struct supervised_probe *probe, const struct man
                                 enum lifecycle_probe_method kind, bool verifies)
 {
     static const struct http_field FIELDS[] = {
+        /* only if the probe skips the handlers; Node.js itself then responds with a 417 */
+        {{(const uint8_t *)"Expect", 6}, {(const uint8_t *)"flotilla-probe", 14}},
         {{(const uint8_t *)"User-Agent", 10}, {(const uint8_t *)"flotilla-probe", 14}},
         {{(const uint8_t *)"traceparent", 11},
          {(const uint8_t *)HTTP1_PROBE_TRACEPARENT, HTTP1_TRACEPARENT_LEN}},
@@ -416,12 +422,15 @@ static void start_network_probe(struct supervised_probe *probe, const struct man
     memcpy(request->path, given->get.data, given->get.len);
     char *host_copy = request->path + given->get.len + 1;
     bytes_copy(host_copy, host);
+    const struct supervised_progress *progress = &probe->instance->progress;
+    const size_t first_field = probe == &progress->probe && progress->skips_handlers ? 0 : 1;
+    const size_t end_field = COUNT_OF(FIELDS) - (verifies ? 0 : 1);
     request->fetch = (struct http_fetch){.addr = request->addr,
                                          .host = bytes_of(host_copy, host.len),
                                          .method = HTTP1_METHOD_GET,
                                          .target = bytes_of_str(request->path),
-                                         .fields = FIELDS,
-                                         .field_count = COUNT_OF(FIELDS) - (verifies ? 0 : 1),
+                                         .fields = FIELDS + first_field,
+                                         .field_count = end_field - first_field,
                                          .timeout = given->timeout,
                                          .body_max = PROBE_BODY_MAX,
                                          .cut_body = true,
@@ -430,7 +439,7 @@ static void start_network_probe(struct supervised_probe *probe, const struct man
     http_fetch_start(&s->client, &request->fetch);
 }
 
-void supervised_probe_progress(struct supervised_instance *it)
+void supervised_probe_progress(struct supervised_instance *it, bool is_routine)
 {
     struct supervised_probe *probe = &it->progress.probe;
     const bool is_grpc = it->manifest.protocol == MANIFEST_H2 || it->manifest.health.ready.grpc;
@@ -439,6 +448,7 @@ void supervised_probe_progress(struct supervised_instance *it)
                                          .timeout = PROGRESS_TIMEOUT};
     if (probe->request == NULL) {
         probe->attempts.started_at = supervised_loop_time(it);
+        it->progress.is_probe_routine = is_routine;
         start_network_probe(probe, &given, is_grpc ? LIFECYCLE_METHOD_GRPC : LIFECYCLE_METHOD_GET,
                             false);
     }
@@ -486,6 +496,20 @@ static void cancel_probe(struct supervised_probe *probe)
     }
 }
 
+/* A Node.js server for WebSockets or Socket.IO may have no handler for other requests, and then
+ * never responds to them. That differs from a hang in that nothing else fails. */
+void supervised_adapt_progress_probe(struct supervised_instance *it, bool has_other_response)
+{
+    struct supervised_progress *progress = &it->progress;
+    const struct probe_request *request = progress->probe.request;
+    if (request != NULL && request->kind == LIFECYCLE_METHOD_GET && !progress->skips_handlers &&
+        !progress->has_ever_responded && (progress->is_probe_routine || has_other_response) &&
+        supervised_loop_time(it) >= progress->probe.attempts.started_at + PROGRESS_IGNORED_AFTER) {
+        progress->skips_handlers = true;
+        cancel_probe(&progress->probe);
+    }
+}
+
 static void update_starting_instance_count(struct supervised_instance *it, bool is_starting)
 {
     it->supervisor->starting += (uint32_t)is_starting - (uint32_t)it->is_starting;
@@ -497,6 +521,8 @@ void supervised_probes_cancel(struct supervised_instance *it)
     cancel_probe(&it->probes[LIFECYCLE_READY]);
     cancel_probe(&it->probes[LIFECYCLE_LIVE]);
     cancel_probe(&it->progress.probe);
+    it->progress.has_ever_responded = false;
+    it->progress.skips_handlers = false;
     update_starting_instance_count(it, false);
 }
 

@@ -1,6 +1,7 @@
 /* Probes the instances that are in doubt; see hang_probe.h.
  *
- * Sources: RFC 9110 section 9.3.7 (OPTIONS has no effect), RFC 9113 section 3.4 (the preface). */
+ * Sources: RFC 9110 sections 9.3.7 (OPTIONS has no effect) and 10.1.1 (an unknown expectation), and
+ * RFC 9113 section 3.4 (the preface). */
 #include "upstream/hang_probe.h"
 
 #include "mem/mem.h"
@@ -35,11 +36,12 @@ struct gw_hang_probe {
     struct conn net;
     struct loop_timer tick;
     struct tcp_send_req send;
-    struct iovec iov;
+    struct iovec iov[2];
     clk_ns closes_at; /* 0 if there is no connection */
     bool is_http2;
+    bool skips_handlers;
     size_t len;
-    char request[HOST_BYTES + 128];
+    char request[HOST_BYTES + 128]; /* with HTTP/1.1, without the end of the head */
 };
 
 clk_ns gw_probe_wait_of(const struct gw_exchange *ex)
@@ -134,9 +136,11 @@ static void on_connected(struct conn *net, enum err err)
         return;
     }
     net_set_keepalive(net->tcp.fd, KEEPALIVE_S);
-    probe->iov = (struct iovec){probe->request, probe->len};
+    const char *end = probe->skips_handlers ? "Expect: flotilla-probe\r\n\r\n" : "\r\n";
+    probe->iov[0] = (struct iovec){probe->request, probe->len};
+    probe->iov[1] = (struct iovec){(void *)(uintptr_t)end, strlen(end)};
     conn_recv_start(net, on_received);
-    conn_send(net, &probe->send, &probe->iov, 1, on_sent);
+    conn_send(net, &probe->send, probe->iov, probe->is_http2 ? 1 : 2, on_sent);
 }
 
 static void connect_probe(struct gw_hang_probe *probe)
@@ -207,8 +211,18 @@ static void write_request(struct gw_hang_probe *probe, const struct gw_exchange 
     }
     probe->len = (size_t)snprintf(probe->request, sizeof(probe->request),
                                   "OPTIONS /.well-known/flotilla-probe HTTP/1.1\r\nHost: %.*s\r\n"
-                                  "User-Agent: flotilla-probe\r\nConnection: close\r\n\r\n",
+                                  "User-Agent: flotilla-probe\r\nConnection: close\r\n",
                                   BYTES_PRINT(host));
+}
+
+/* A Node.js server for WebSockets or Socket.IO may have no handler for other requests, and then
+ * never responds to them. Node.js itself responds to an unknown expectation, with a 417. */
+static void skip_handlers(struct gw_hang_probe *probe)
+{
+    if (!probe->skips_handlers && probe->closes_at != 0) {
+        disconnect(probe); /* the next tick sends the probe again */
+    }
+    probe->skips_handlers = true;
 }
 
 /* Returns false if the request's endpoint gets no probes. */
@@ -224,8 +238,10 @@ static bool begin_doubt(struct gw_exchange *ex)
     if (endpoint->doubted_since == 0) {
         endpoint->doubted_since = loop_now(ex->edge->loop);
     }
+    const bool is_socket = ex->upgrade || ex->is_socket_io;
     if (endpoint->probe == NULL) {
         endpoint->probe = mem_alloc(sizeof(*endpoint->probe));
+        endpoint->probe->skips_handlers = is_socket;
         endpoint->probe->endpoint = endpoint;
         endpoint->probe->service = ex->service;
         endpoint->refs++;
@@ -234,6 +250,8 @@ static bool begin_doubt(struct gw_exchange *ex)
         ex->edge->upstream_count++;
         write_request(endpoint->probe, ex);
         on_tick(&endpoint->probe->tick);
+    } else if (is_socket) {
+        skip_handlers(endpoint->probe);
     }
     return true;
 }

@@ -152,6 +152,17 @@ static void a_hung_instance_gets_only_a_probe_until_it_responds(void **state)
     rig_close();
 }
 
+static void a_probe_for_socket_io_needs_no_handler(void **state)
+{
+    (void)state;
+    open_service(2, true, "retries: 1");
+    respond_with(NULL);
+    peer_say(client, GET(POLL));
+    RIG_UNTIL(rig.origins[0].count + rig.origins[1].count > 0);
+    (void)origin_request(rig.origins[0].count > 0 ? 0 : 1, 0, "\r\nExpect: flotilla-probe\r\n\r\n");
+    rig_close();
+}
+
 static void a_request_waits_for_the_first_of_two_silent_instances(void **state)
 {
     (void)state;
@@ -284,6 +295,7 @@ int main(void)
         cmocka_unit_test(repeated_500s_make_an_instance_count_as_slow),
         cmocka_unit_test(scattered_500s_do_not_count_as_slow),
         cmocka_unit_test(a_hung_instance_gets_only_a_probe_until_it_responds),
+        cmocka_unit_test(a_probe_for_socket_io_needs_no_handler),
         cmocka_unit_test(a_request_waits_for_the_first_of_two_silent_instances),
         cmocka_unit_test(a_client_and_a_service_may_leave_during_a_probe),
         cmocka_unit_test(an_ejected_instance_is_preferred_to_an_unreachable_one),
