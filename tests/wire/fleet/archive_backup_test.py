@@ -146,7 +146,7 @@ def a_node_that_is_no_replica_gets_archives_for_those_who_may_back_up() -> None:
         check(statuses == [403, 200, 200], str(statuses))
 
 
-def a_caller_who_is_not_the_owner_saves_the_state_with_a_warning() -> None:
+def a_caller_who_is_not_the_owner_saves_only_the_state_and_fails() -> None:
     with Fleet(sys.argv[1], 1) as fleet:
         node, backups = fleet.any(), fleet.root / "backups"
 
@@ -158,7 +158,7 @@ def a_caller_who_is_not_the_owner_saves_the_state_with_a_warning() -> None:
         key_file = node.directory / "fleet.key"
         key = key_file.read_bytes()
         key_file.write_bytes(b"")  # as for a user who cannot read the key
-        contains(flotilla("backup", backups, node=node), "warning: the backup lacks release archives", "1 backup is in")
+        contains(flotilla("backup", backups, node=node, code=1), "saved the state", "pass --secret-file", "no older backup was deleted")
         contains(doctor(), "backup_incomplete")
         wrong = fleet.root / "wrong"
         flotilla("secret", "new", wrong)
@@ -211,7 +211,7 @@ CASES = [
     both_restores_bring_a_service_back_on_empty_disks,
     archives_are_copied_once_and_kept_while_a_backup_needs_them,
     a_node_that_is_no_replica_gets_archives_for_those_who_may_back_up,
-    a_caller_who_is_not_the_owner_saves_the_state_with_a_warning,
+    a_caller_who_is_not_the_owner_saves_only_the_state_and_fails,
     verification_finds_what_a_restore_would_lack,
     a_long_backup_reports_progress,
 ]

@@ -14,6 +14,8 @@
 
 #include "archive_backup/archive_backup.h"
 #include "cli_common/cli_progress.h"
+#include "client/client_origin.h"
+#include "level/level.h"
 #include "loop/loop.h"
 #include "text/text.h"
 
@@ -136,16 +138,21 @@ static int delete_oldest_backups(const struct backup_dir *dir, const glob_t *bac
     return fflush(stdout) == 0 ? CLIENT_OK : CLIENT_FAILED;
 }
 
-/* Scripts from before feature version 4 pass no secret, and must keep working. */
+/* The scripts of an older cluster may pass no secret, and must keep working. */
 static int report_denied_archives(const struct client *client, bool has_secret)
 {
     if (has_secret) {
         return client_fail(client, CLIENT_FAILED, "the node did not accept the cluster secret");
     }
-    return client_fail(client, CLIENT_OK,
-                       "warning: the backup lacks release archives and images, so it cannot bring "
+    json_t *status = NULL;
+    CLIENT_TRY(client_started_status(client, &status));
+    const bool is_older = client_number(json_object_get(status, "level"), "origin") < LEVEL_SIXTH;
+    json_decref(status);
+    return client_fail(client, is_older ? CLIENT_OK : CLIENT_FAILED,
+                       "%sthe backup lacks release archives and images, so it cannot bring "
                        "services back after the loss of all machines. To include them, pass "
-                       "--secret-file, or run the command as root on the node's machine.");
+                       "--secret-file, or run the command as root on the node's machine.",
+                       is_older ? "warning: " : "");
 }
 
 static int save_and_rotate_backups(const struct backup_dir *dir,
