@@ -2,10 +2,12 @@
 modules = [
   'core/backup_record',
   'core/backup_script',
+  'core/restore_recovery',
   'control/backup_scheduler',
   'cli/archive_backup',
   'cli/state_backup',
   'cli/offsite',
+  'cli/volume_lock',
   'cli/volume_restore',
   'cli/cluster_restore',
   'cli/volume_cli',

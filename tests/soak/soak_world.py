@@ -83,7 +83,6 @@ class Environment:
         self.version = "1"
         self.payment_key = ""
         self.has_outage = False  # a step makes visitors fail on purpose
-        self.renamed_at = 0.0
         self.was_deploying = False  # when the fingerprint was taken, the cluster could still roll a deployment back
         self.fingerprint: dict[str, object] = {}  # as the environment's last step has left it
 

@@ -79,9 +79,7 @@ def check_sample(turn: Turn) -> None:
 
 
 def ensure_usable_backup(turn: Turn) -> None:
-    world = turn.world
-    renames = [environment.renamed_at for environment in world.environments.values() if not world.is_enabled("restore_after_rename")]
-    if world.last_backup_start <= max([0, *renames]):
+    if turn.world.last_backup_start <= 0:
         back_up(turn)
 
 
@@ -103,8 +101,7 @@ def restore(turn: Turn) -> None:
     since = world.last_backup_start
 
     def after_kill() -> None:
-        if world.is_enabled("killed_restore_finishes"):
-            soak_promises.wait_for_services(world, environment)
+        soak_promises.wait_for_services(world, environment)
 
     with turn.outage(f"{service} of {environment.name} is restored", environment):
         result = turn.run("backups", "restore", *environment.flags, environment.names[service], promise=2, after_kill=after_kill)

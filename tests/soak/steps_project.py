@@ -173,7 +173,6 @@ def rename_database(turn: Turn) -> None:
             world.flotilla("deploy", *environment.flags, directory=environment.directory)
         deploy(turn, "--remove-orphans")
         end_monitoring(turn)
-    environment.renamed_at = world.now()
 
 
 def remove_service(turn: Turn) -> None:

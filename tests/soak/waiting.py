@@ -9,7 +9,5 @@ DATABASES = "databases that the cluster operates"
 # The name of a step or a check: the feature for which it waits, and what it requires.
 WAITING = {
     "change_database_password": (DATABASES, "Step: the database gets a new password."),
-    "killed_restore_finishes": (DATABASES, "The cluster finishes or undoes a restore whose command was killed."),
-    "restore_after_rename": (DATABASES, "A backup restores after its service was renamed. Until then, the test takes a new backup first."),
     "lost_machine_loses_a_minute": (DATABASES, "A lost machine costs at most 60 s of commits, instead of all since the last backup."),
 }

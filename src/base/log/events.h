@@ -491,6 +491,9 @@
       "The directory of an anonymous volume is missing, so the instance starts with a new one.")   \
     X(LOG_VOLUME_COPY, "volume_copy", INFO,                                                        \
       "A backup or a restore of a volume began on this node. A move consists of both.")            \
+    X(LOG_VOLUME_COPY_INTERRUPTED, "volume_copy_interrupted", WARN,                                \
+      "The command that restored, moved or saved a volume has ended midway. The cluster starts "   \
+      "the service that it had stopped. The volume has either all its old or all its new data.")   \
     X(LOG_KEPT_VOLUME_DELETED, "kept_volume_deleted", INFO,                                        \
       "The data that a volume had before a restore or its removal is deleted, because it has "     \
       "expired, the disk is low on space, or its node was removed.")                               \

@@ -119,9 +119,8 @@ def a_failed_or_killed_restore_keeps_the_volumes_and_their_backup():
         deploy(site, **{**database, "backup": {**database["backup"], "restore": "exec sleep 9999"}})
         site.sh(f"flotilla offsite restore-volume {KEY} rows >/dev/null 2>&1 & echo $! >pid")
         run_in(site, "restoring-db", "test ! -e $VOLUME_ROWS/rows")
-        site.sh("kill -9 $(cat pid) && flotilla remove restoring-db")
         expect(site.flotilla(f"offsite backup {KEY} --keep 1", 1), "its restore or move has not finished")
-        site.flotilla("start db")
+        site.sh("kill -9 $(cat pid)")
         check(run_in(site, "db", read) == "newer\nnewer\n", "the killed restore has changed the volumes")
 
 
@@ -159,7 +158,8 @@ def a_service_with_a_long_name_resumes_its_restore_and_never_starts_on_mixed_vol
         site = machines.all[0]
 
         def restore_in_background():
-            site.sh(f"flotilla offsite restore-volume {KEY} rows files >output 2>&1 & echo $! >pid")
+            site.sh(f": >output; flotilla offsite restore-volume {KEY} rows files >output 2>&1 & echo $! >pid")
+            wait_until("the restore has its own loader", lambda: "loading the dump" in (site.lib / "home/output").read_text(), 120, 0.1)
             run_in(site, loader, "test -s $VOLUME_ROWS/rows")
 
         def finish_restore(ending):
@@ -173,7 +173,6 @@ def a_service_with_a_long_name_resumes_its_restore_and_never_starts_on_mixed_vol
         site.flotilla(f"offsite init {KEY} /var/lib/repository && flotilla offsite backup {KEY}")
         restore_in_background()
         site.sh("kill -9 $(cat pid)")
-        run_in(site, loader, "rm $VOLUME_ROWS/rows")
         restore_in_background()
         finish_restore("Services started: 1")
 

@@ -108,13 +108,38 @@ def a_killed_restore_is_run_again_and_starts_the_service() -> None:
     file = site.api("/v1/fleet/services/restoring-db/releases/1")["file"]
     check(not file.get("offer") and not file.get("needs") and file["withhold_registration"], file)
     expect(site.flotilla(f"backups restore --key {KEY} shop/db --wait 1s", 1), "another restore is in progress")
-    site.sh("kill -9 $(cat pid) && flotilla remove /restoring-db")
+    site.sh("kill -9 $(cat pid)")
     restore_in_background(site, "shop/db")
+    await_output(site, "loading the dump in the temporary service")
     run_in(site, "/restoring-db", "test -s $VOLUME_ROWS/rows")
     site.flotilla("exec /restoring-db -- sh -c 'touch $VOLUME_ROWS/go'", None)
     await_output(site, "Services started: 1")
     check(read(site) == ["saved", "saved"], read(site))
     deploy(site, **DATABASE)
+
+
+def the_cluster_undoes_a_restore_whose_command_was_killed() -> None:
+    site = shop()
+    deploy(site, **(DATABASE | {"backup": {"dump": "true", "restore": 'cat >"$VOLUME_ROWS/rows"; sleep 9999'}}))
+    write(site, "newer")
+    restore_in_background(site, "shop/db")
+    run_in(site, "/restoring-db", "test -s $VOLUME_ROWS/rows")
+    site.sh("kill -9 $(cat pid)")
+    run_in(site, "shop/db", "true")
+    check(read(site) == ["newer", "newer"], read(site))
+    check("restoring-db" not in site.flotilla("ps") and "copying" not in site.flotilla("volume ls"), "the restore has left something behind")
+    deploy(site, **DATABASE)
+
+
+def the_cluster_undoes_a_copy_from_an_archive_whose_command_was_killed() -> None:
+    site = shop()
+    write(site, "newer")
+    site.sh("mkfifo endless && { flotilla volume restore shop-files - --yes <>endless >output 2>&1 & echo $! >pid; }")
+    wait_until("the copy has begun", lambda: "copying" in json.dumps(site.api("/v1/fleet/volumes")), 120, 0.1)
+    expect(site.flotilla(f"backups restore --key {KEY} shop/db --wait 1s", 1), "another restore is in progress")
+    site.sh("kill -9 $(cat pid)")
+    run_in(site, "shop/db", "true")
+    check(read(site) == ["newer", "newer"], read(site))
 
 
 def a_backup_is_restored_beside_the_original() -> None:
@@ -227,7 +252,8 @@ if __name__ == "__main__":
         skip_all(missing_requirement())
     with stack:
         code = run_cases([a_service_is_restored_with_all_its_volumes_and_the_restore_can_be_undone, a_removed_volume_comes_back_until_it_is_purged,
-                          a_killed_restore_is_run_again_and_starts_the_service, a_backup_is_restored_beside_the_original,
+                          a_killed_restore_is_run_again_and_starts_the_service, the_cluster_undoes_a_restore_whose_command_was_killed,
+                          the_cluster_undoes_a_copy_from_an_archive_whose_command_was_killed, a_backup_is_restored_beside_the_original,
                           a_file_a_directory_or_a_dump_is_fetched_alone, a_stream_or_a_secret_is_restored_alone,
                           a_restore_says_why_the_service_does_not_start, a_renamed_volume_or_project_does_not_start_empty_without_a_warning,
                           a_dump_waits_for_the_final_server_and_loads_despite_initialization_scripts, kept_data_gives_way_to_a_restore_oldest_first])

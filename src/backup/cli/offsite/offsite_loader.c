@@ -209,9 +209,16 @@ int offsite_remove_loader(struct offsite_command_context *o, const char *name)
     if (is_service_absent(list, name)) {
         return CLIENT_OK;
     }
-    CLIENT_TRY(client_do(o->client, HTTP1_METHOD_DELETE,
-                         bytes_of_str(offsite_sprintf(o, CLI_FLEET_SERVICES "/%s", name)),
-                         bytes_of(NULL, 0)));
+    struct http_reply reply;
+    CLIENT_TRY(client_ask(o->client, HTTP1_METHOD_DELETE,
+                          bytes_of_str(offsite_sprintf(o, CLI_FLEET_SERVICES "/%s", name)),
+                          bytes_of(NULL, 0), &reply));
+    /* The cluster may just have removed the loader of an interrupted restore. */
+    const int code = reply.status / 100 == 2 || reply.status == 404
+                         ? CLIENT_OK
+                         : client_refused(o->client, &reply);
+    http_reply_done(&reply);
+    CLIENT_TRY(code);
     return offsite_poll_api_until(o, offsite_sprintf(o, "%s to stop", name), CLI_FLEET_SERVICES,
                                   is_service_absent, name);
 }

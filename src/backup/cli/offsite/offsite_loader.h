@@ -8,6 +8,7 @@
 #define OFFSITE_OFFSITE_LOADER_H
 
 #include "offsite/offsite.h"
+#include "restore_recovery/restore_recovery.h"
 
 /* All fields last until the command ends. */
 struct offsite_loader {

@@ -160,7 +160,7 @@ int offsite_quiesce_volumes(struct offsite_command_context *o, json_t *targets)
         JSON_IN_FOREACH (service, json_object_get(cli_volume_find(volumes, volume), "services")) {
             /* An interrupted restore leaves its loader. */
             CLIENT_TRY(offsite_remove_loader(
-                o, offsite_loader_name(o, OFFSITE_LOADER, client_text(service, "name"))));
+                o, offsite_loader_name(o, RESTORE_LOADER_PREFIX, client_text(service, "name"))));
         }
         CLIENT_TRY(offsite_poll_api_until(
             o, offsite_sprintf(o, "the services of volume %s to stop", volume), CLI_VOLUMES,
@@ -229,7 +229,7 @@ static int prepare_staged_loader(struct offsite_command_context *o, json_t *targ
                                  const char *volume, struct offsite_loader *ret_loader)
 {
     const char *service = client_text(json_object_get(targets, volume), "service");
-    CLIENT_TRY(offsite_prepare_loader(o, OFFSITE_LOADER, service, ret_loader));
+    CLIENT_TRY(offsite_prepare_loader(o, RESTORE_LOADER_PREFIX, service, ret_loader));
     const json_t *part = json_object_get(json_object_get(targets, volume), "part");
     /* Otherwise the dump would be loaded into a volume that is not being restored. */
     if (!offsite_is_first_volume_of_service(ret_loader->file, volume)) {

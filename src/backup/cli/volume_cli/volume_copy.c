@@ -2,8 +2,8 @@
  *
  * A restore or a move fills a new directory, and then switches the volume to it with one replicated
  * command (fleet_volume.h). Whenever this process dies, the volume therefore has either all its old
- * or all its new contents. Messages go to standard error, since an archive may go to standard
- * output. */
+ * or all its new contents, and the cluster starts its services (restore_recovery.h). Messages go to
+ * standard error, since an archive may go to standard output. */
 #include "cluster_cli/cluster_cli.h"
 #include "file/file.h"
 #include "fleet_cli/cli_volume.h"
@@ -14,6 +14,7 @@
 #include "tunnel_client/tunnel_client.h"
 #include "volume/volume.h"
 #include "volume_cli/volume_cli.h"
+#include "volume_lock/volume_lock.h"
 #include "volume_seed/volume_seed.h"
 
 #include <errno.h>
@@ -39,6 +40,7 @@ struct volume_copy {
     json_t *stopped; /* the names of the services that this command has stopped, as keys */
     uint64_t node;   /* the target of a restore or a move */
     char targets[CLI_VOLUMES_MOVED_MAX][VOLUME_DIRECTORY_MAX]; /* "" until the copy has begun */
+    struct volume_lock lock;
     uint64_t bytes;
     bool is_consistent;
 };
@@ -112,8 +114,22 @@ static int send_service_action(const struct volume_copy *c, const char *name, co
     return code;
 }
 
+/* Lists the volumes again, because the command may have waited for another one. */
+static int lock_volumes(struct volume_copy *c)
+{
+    json_t *targets = json_object();
+    for (size_t i = 0; i < c->count; i++) {
+        (void)json_object_set(targets, c->work->words.at[i], json_true());
+    }
+    const int code =
+        volume_lock_acquire(&c->lock, &c->work->client, c->answer, targets, VOLUME_LOCK_WAIT_S);
+    json_decref(targets);
+    return code == CLIENT_OK ? refresh_volume_list(c) : code;
+}
+
 static int stop_services(struct volume_copy *c)
 {
+    CLIENT_TRY(lock_volumes(c));
     catch_interrupts();
     for (size_t i = 0; i < c->count && !fleet_options(c->work)->stop; i++) {
         JSON_IN_FOREACH (service, json_object_get(volume_named_by_argument(c, i), "services")) {
@@ -286,6 +302,7 @@ static int run_copy_and_switch_volumes(const struct cli_work *work, size_t count
             code = client_next(CLIENT_FAILED, "%s is still stopped: flotilla start %s", name, name);
         }
     }
+    volume_lock_release(&c.lock);
     if (code == CLIENT_OK && work->options.json) {
         json_t *result =
             json_pack("{s:I,s:b}", "bytes", (json_int_t)c.bytes, "consistent", c.is_consistent);
@@ -464,20 +481,6 @@ int volume_copy_from_archive(const struct cli_work *work)
     return run_copy_and_switch_volumes(work, 1, restore_volume);
 }
 
-static bool volumes_share_service(const json_t *one, const json_t *other)
-{
-    const json_t *own = json_object_get(one, "services");
-    const json_t *others = json_object_get(other, "services");
-    JSON_IN_FOREACH (service, own) {
-        JSON_IN_FOREACH (other_service, others) {
-            if (cli_fleet_field_is(other_service, "name", client_text(service, "name"))) {
-                return true;
-            }
-        }
-    }
-    return false;
-}
-
 /* Fails if a service of `volume` has another volume that would be left on a different node. */
 static int check_no_volume_left_behind(const struct volume_copy *c, const json_t *volume)
 {
@@ -487,7 +490,7 @@ static int check_no_volume_left_behind(const struct volume_copy *c, const json_t
         for (size_t i = 0; i < c->count; i++) {
             follows = follows || other == volume_named_by_argument(c, i);
         }
-        if (!follows && volumes_share_service(volume, other)) {
+        if (!follows && cli_volume_have_common_service(volume, other)) {
             return client_fail(&c->work->client, CLIENT_FAILED,
                                "a service uses both %s and %s: name both volumes",
                                client_text(volume, "name"), client_text(other, "name"));

@@ -1,6 +1,5 @@
 cli_sources += files(
   'restore_get.c',
-  'restore_lock.c',
   'restore_replicas.c',
   'restore_select.c',
   'restore_state.c',

@@ -305,8 +305,9 @@ void restore_add_services(struct restore_plan *plan, const json_t *volume)
         /* Below feature level 5, only its loader shows that a restore has stopped a service. */
         const bool should_run =
             json_member_is_true(service, "enabled") || json_member_is_true(service, "paused") ||
-            is_used_by(volume, offsite_loader_name(plan->o, OFFSITE_LOADER, name));
-        if (should_run && !bytes_has_prefix(bytes_of_str(name), BYTES_LITERAL(OFFSITE_LOADER))) {
+            is_used_by(volume, offsite_loader_name(plan->o, RESTORE_LOADER_PREFIX, name));
+        if (should_run &&
+            !bytes_has_prefix(bytes_of_str(name), BYTES_LITERAL(RESTORE_LOADER_PREFIX))) {
             (void)json_object_set(plan->services, name, json_true());
         }
     }

@@ -1,8 +1,8 @@
 /* Carries out restores of volumes, and undoes them.
  *
  * A command may be killed at any point, and then be run again. The volumes have either all their
- * old or all their new contents (offsite_volume.c), and the cluster records which services the
- * command has stopped. */
+ * old or all their new contents (offsite_volume.c), and the cluster starts the services that the
+ * command has stopped (restore_recovery.h). */
 #include "volume_restore/volume_restore.h"
 
 #include "cli_common/cli_project.h"
@@ -12,6 +12,7 @@
 #include "loop/loop.h"
 #include "offsite/offsite_loader.h"
 #include "tunnel_client/tunnel_client.h"
+#include "volume_lock/volume_lock.h"
 #include "volume_restore/volume_restore_priv.h"
 
 #include <unistd.h>
@@ -318,6 +319,29 @@ static void print_next_steps(const struct restore_plan *plan)
     }
 }
 
+/* Waits until no other command concerns the targets or their services, and calls `run`. Another
+ * restore would remove the services that load the dumps. */
+static int run_locked(const struct restore_plan *plan, int (*run)(const struct restore_plan *plan))
+{
+    struct volume_lock lock = {0};
+    json_t *locked = offsite_keep_json_until_exit(plan->o, json_copy(plan->targets));
+    OFFSITE_FOREACH_KEY (at, plan->targets) {
+        const json_t *target = cli_volume_find(plan->volumes, json_object_iter_key(at));
+        JSON_IN_FOREACH (other, json_object_get(plan->volumes, "volumes")) {
+            if (cli_volume_have_common_service(target, other)) {
+                (void)json_object_set(locked, client_text(other, "name"), json_true());
+            }
+        }
+    }
+    int code = volume_lock_acquire(&lock, plan->o->client, plan->volumes, locked,
+                                   plan->o->options->wait_s);
+    if (code == CLIENT_OK) {
+        code = run(plan);
+    }
+    volume_lock_release(&lock);
+    return code;
+}
+
 static int replace_volumes(const struct restore_plan *plan)
 {
     struct offsite_command_context *o = plan->o;
@@ -341,7 +365,7 @@ static int run_plan(const struct restore_plan *plan, bool is_offsite_command)
     CLIENT_TRY(o->options->node != NULL ? require_live_node(o, o->options->node) : CLIENT_OK);
     CLIENT_TRY(describe_targets(plan, is_offsite_command));
     CLIENT_TRY(confirm_plan(plan, is_offsite_command));
-    return restore_run_locked(plan, replace_volumes);
+    return run_locked(plan, replace_volumes);
 }
 
 int volume_restore_released_command(struct offsite_command_context *o)
@@ -457,7 +481,7 @@ static int undo_restore(struct offsite_command_context *o)
     }
     CLIENT_TRY(restore_check_replica_nodes(&plan));
     CLIENT_TRY(cli_confirm(o->work, "Stop the services, and bring this data back?"));
-    return restore_run_locked(&plan, switch_to_kept_data);
+    return run_locked(&plan, switch_to_kept_data);
 }
 
 int volume_restore_undo(const struct cli_work *work)

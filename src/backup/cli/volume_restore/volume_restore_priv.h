@@ -54,12 +54,6 @@ int restore_extend_to_groups(struct restore_plan *plan);
 /* Fails if a target would be on the node of another member of its replica group. */
 int restore_check_replica_nodes(const struct restore_plan *plan);
 
-/* ---- restore_lock.c -------------------------------------------------------------------------- */
-
-/* Waits until no other restore concerns the targets or their services, and calls `run`. */
-int restore_run_locked(const struct restore_plan *plan,
-                       int (*run)(const struct restore_plan *plan));
-
 /* ---- restore_state.c ------------------------------------------------------------------------- */
 
 int restore_secret(struct restore_plan *plan);

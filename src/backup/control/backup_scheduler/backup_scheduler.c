@@ -369,6 +369,7 @@ static void on_tick(struct loop_timer *timer)
     }
     buf_done(&s->command);
     backup_drill_tick(&s->drill);
+    restore_locks_tick(&s->locks);
 }
 
 /* ---- problems -------------------------------------------------------------------------------- */
@@ -432,8 +433,7 @@ static void open_scheduler(struct controller *controller)
     problem_source_register(controller->node, &s->problems);
     backup_logs_init(&s->logs, controller, finish_shutdown_if_idle);
     tunnel_handler_add(s->cfg.tunnels, &s->logs.handler);
-    restore_locks_init(&s->locks);
-    tunnel_handler_add(s->cfg.tunnels, &s->locks.handler);
+    restore_locks_open(&s->locks, controller, s->cfg.tunnels);
     s->drill = (struct backup_drill){
         .controller = controller, .cfg = &s->cfg, .on_idle = finish_shutdown_if_idle};
     backup_sessions_open(&s->sessions, controller, &s->cfg, finish_shutdown_if_idle);
@@ -447,7 +447,7 @@ static void close_scheduler(struct controller *controller)
     loop_timer_cancel(controller->loop, &s->timer);
     problem_source_remove(controller->node, &s->problems);
     tunnel_handler_remove(s->cfg.tunnels, &s->logs.handler);
-    tunnel_handler_remove(s->cfg.tunnels, &s->locks.handler);
+    restore_locks_close(&s->locks);
     backup_sessions_close(&s->sessions);
     backup_drill_cancel(&s->drill);
     if (s->phase == BACKUP_RUNNING) {

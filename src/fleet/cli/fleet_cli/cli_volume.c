@@ -39,6 +39,18 @@ const json_t *cli_volume_find_kept(const json_t *answer, const char *name)
     return newest;
 }
 
+bool cli_volume_have_common_service(const json_t *volume, const json_t *other)
+{
+    JSON_IN_FOREACH (a, json_object_get(volume, "services")) {
+        JSON_IN_FOREACH (b, json_object_get(other, "services")) {
+            if (cli_fleet_field_is(a, "name", client_text(b, "name"))) {
+                return true;
+            }
+        }
+    }
+    return false;
+}
+
 bool cli_volume_are_replicas(const json_t *a, const json_t *b)
 {
     return cli_fleet_field_is_truthy(a, "replica_group") &&

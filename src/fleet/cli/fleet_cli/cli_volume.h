@@ -22,6 +22,8 @@ const json_t *cli_volume_find(const json_t *answer, const char *name);
 /* Returns the newest kept data of the volume in that response, or NULL. */
 const json_t *cli_volume_find_kept(const json_t *answer, const char *name);
 const json_t *cli_volume_find_live_or_kept(const json_t *answer, const char *name);
+/* True if one service uses both volumes, which are rows of that response. */
+bool cli_volume_have_common_service(const json_t *volume, const json_t *other);
 /* Returns the project of a volume or of its kept data, or NULL. */
 const char *cli_volume_owner(const json_t *answer, const char *name);
 /* Replaces `*name` with the cluster-wide name of that volume of `project`, which may be NULL. Fails

@@ -1,0 +1,1 @@
+core_sources += files('restore_recovery.c')
