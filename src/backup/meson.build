@@ -2,7 +2,10 @@
 modules = [
   'core/backup_record',
   'core/backup_script',
+  'core/copy_placement',
   'core/restore_recovery',
+  'core/retention',
+  'core/shutdown_evidence',
   'control/backup_scheduler',
   'cli/archive_backup',
   'cli/state_backup',

@@ -165,6 +165,26 @@ def only_what_a_dump_evidently_replaces_is_left_out() -> None:
         check(niceness > os.nice(0) and oom_score == 1000, f"restic ran with the niceness {niceness} and the OOM score {oom_score}")
 
 
+def the_files_of_a_crashed_database_are_not_called_consistent() -> None:
+    def are_all_idle() -> bool:
+        return not any(user["running"] for volume in site.api("/v1/fleet/volumes")["volumes"] for user in volume["services"])
+
+    postgres = "mkdir global; touch PG_VERSION"
+    with machine() as site:
+        repository = FakeRepository(site)
+        for name, files in ("clean", postgres), ("killed", f"{postgres}; echo 7 >postmaster.pid"), ("stopped", "touch dump.rdb"):
+            serve(site, name, {})
+            fill(site, name, files)
+            site.flotilla(f"stop {name}")
+        deploy(site, name="down", listen="none", volumes=["down"], run='until [ -e "$VOLUME_DOWN/dump.rdb" ]; do sleep 0.1; done; exit 1',
+               restart={"when": "never"})
+        fill(site, "down", "touch dump.rdb")
+        wait_until("no service runs", are_all_idle, 60, 0.1)
+        expect(repository.back_up(), "copied after a crash")
+        consistent = [name for name in ("clean", "killed", "stopped", "down") if repository.newest_part(name)["consistent"]]
+        check(consistent == ["clean", "stopped"], consistent)
+
+
 def a_dump_fails_if_any_stage_fails_or_it_has_no_data() -> None:
     commands = {"piped": "(echo half; false) | gzip", "simple": "cd / && cat /etc/passwd 'no|file' 2>&1 |\n grep -v x | gzip || exit 1",
                 "commented": "# nightly\nsh -c 'echo half; exit 3' | grep -v OWNER | gzip\necho done >&2",
@@ -213,6 +233,12 @@ def the_retention_counts_days_and_keeps_the_backups_that_matter() -> None:
         take(9, "--keep 1")
         check(failed[4] in repository.backups(), "a backup of the stopped service has ended the hold of the larger dump")
 
+        site.flotilla("start db")
+        fill(site, "db", "seq 1000 >rows")
+        wait_until("the service is ready", lambda: site.api("/v1/fleet/services/db")["ready"], 60, 0.1)
+        take(10, "--keep 1")
+        check(failed[4] in repository.backups(), "the growth of the dump has ended the hold of the larger dump")
+
 
 def a_restore_avoids_data_that_has_failed_verification() -> None:
     with machine() as site:
@@ -247,5 +273,5 @@ if __name__ == "__main__":
     missing = missing_requirement() or (None if shutil.which("sqlite3") else "needs sqlite3")
     sys.exit(skip_all(missing) if missing else run_cases([
         a_restore_brings_back_dumps_files_and_busy_sqlite_databases, only_what_a_dump_evidently_replaces_is_left_out,
-        a_dump_fails_if_any_stage_fails_or_it_has_no_data, the_retention_counts_days_and_keeps_the_backups_that_matter,
-        a_restore_avoids_data_that_has_failed_verification]))
+        the_files_of_a_crashed_database_are_not_called_consistent, a_dump_fails_if_any_stage_fails_or_it_has_no_data,
+        the_retention_counts_days_and_keeps_the_backups_that_matter, a_restore_avoids_data_that_has_failed_verification]))

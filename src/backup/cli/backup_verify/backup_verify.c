@@ -75,7 +75,7 @@ static enum verification_result judge_files_without_dump(struct verification *v,
     } else {
         (void)client_fail(v->o.client, CLIENT_FAILED, "the %s database was %s; add backup.dump",
                           system,
-                          is_torn ? "copied while in use, and may not start"
+                          is_torn ? "copied in use or after a crash, and may not start"
                                   : "copied as files, which no check can load");
     }
     return VERIFICATION_NOT_VERIFIED;

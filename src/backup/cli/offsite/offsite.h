@@ -24,6 +24,8 @@
  *   padded       true for a tar archive with padding (offsite_archive.c)
  *   sqlite       the paths of the SQLite databases that were copied consistently
  *   unsafe       [{"system", "path"}] of the databases whose files were copied as they were
+ *   open         true if the files are those of a database server that had not shut down
+ *   crashed      true if no service ran, and one of those databases had not shut down
  *   left_out     [{"system", "path"}] of the database that the dump replaces */
 #ifndef OFFSITE_OFFSITE_H
 #define OFFSITE_OFFSITE_H
@@ -50,10 +52,8 @@
 #define OFFSITE_SEQUENCE_TAG "sequence:"
 /* A main snapshot has this tag for each of its volumes, except in older backups. */
 #define OFFSITE_VOLUME_TAG "volume:"
-/* How long a backup is kept for a dump that has shrunk, or for a volume that is gone. */
-#define OFFSITE_HOLD_MS (30ULL * 24 * 3600 * 1000)
-/* The prefix of the temporary service that loads a dump. */
-#define OFFSITE_LOADER "restoring-"
+/* A main snapshot has this tag for each hold (retention.h), followed by BACKUP:SECONDS. */
+#define OFFSITE_HOLD_TAG "hold:"
 /* Iterates over a JSON object; `at` is for json_object_iter_key and json_object_iter_value. */
 #define OFFSITE_FOREACH_KEY(at, object)                                                            \
     for (void *(at) = json_object_iter(object); (at) != NULL;                                      \
@@ -247,7 +247,7 @@ uint64_t offsite_sequence_of(const json_t *snapshot);
 /* Returns the repository's snapshots with the tag, newest first, as restic describes them. */
 int offsite_list_snapshots_by_tag(struct offsite_command_context *o, const char *tag,
                                   json_t **ret_list);
-/* Returns the newest mark (offsite_retention.c) for the volume in a listed backup, or NULL. */
+/* Returns the newest mark (retention.h) for the volume in a listed backup, or NULL. */
 const json_t *offsite_mark_of(const json_t *backup, const char *volume);
 bool offsite_has_failed(const json_t *backup, const char *volume);
 bool offsite_has_tag(const json_t *snapshot, const char *tag);
@@ -262,9 +262,10 @@ int offsite_record_succession(struct offsite_command_context *o, const char *id,
                               const char *cluster);
 /* Returns the first snapshot in `list` that belongs to the cluster, or NULL. */
 const json_t *offsite_newest_of_cluster(const json_t *list, const char *cluster);
-/* Runs `restic backup` with `args` in the directory `cwd`, and returns the snapshot's ID. */
+/* Runs `restic backup` with `args` in the directory `cwd`, and returns the snapshot's ID.
+ * `activity` is reported while it runs. */
 int offsite_run_restic_backup(struct offsite_command_context *o, const char *const *args,
-                              const char *cwd, const char **ret_id);
+                              const char *cwd, const char *activity, const char **ret_id);
 
 /* Transforms a stream on its way to or from restic. `*ret_bytes` is the size of the part. */
 struct offsite_filter {
@@ -293,7 +294,7 @@ int offsite_read_backup_index(struct offsite_command_context *o, const char *id,
                               json_t **ret_index);
 /* Returns the path of the state's file in the private directory, or NULL if there is none. */
 const char *offsite_find_state_snapshot_file(struct offsite_command_context *o);
-/* Returns the end of a line about a part: a warning if its files were in use, otherwise "". */
+/* Returns the end of a line about a part: a warning if it is inconsistent, otherwise "". */
 const char *offsite_consistency_warning(const json_t *part);
 /* Downloads the main snapshot into the private directory, and returns the path of its state. */
 int offsite_download_cluster_state(struct offsite_command_context *o, const json_t *index,
@@ -344,9 +345,13 @@ int offsite_store_dump(struct offsite_command_context *o, const char *label, int
 int offsite_mark_verified(struct offsite_command_context *o, const char *id, const json_t *index,
                           const char *volume, bool has_passed);
 /* Warns if `part` is a much smaller dump than the volume's part `previous`, which may be NULL.
- * The backup with the larger dump is then kept. */
+ * Appends the holds that keep the larger dump to `*tags`, each after a comma. */
 void offsite_note_shrunk_dump(struct offsite_command_context *o, const char *label, json_t *part,
-                              const json_t *previous, const char *previous_backup);
+                              const json_t *previous, const char *previous_backup,
+                              const char **tags);
+/* Returns `tags` with the holds that a new backup takes over from the backups `listed`. */
+const char *offsite_add_active_holds(struct offsite_command_context *o, const char *tags,
+                                     const json_t *listed);
 /* Applies the retention after the backup `id` has been stored with `index`. */
 int offsite_delete_old_backups(struct offsite_command_context *o, const json_t *index,
                                const char *id);

@@ -12,6 +12,7 @@
 #include "fleet_cli/fleet_cli.h"
 #include "loop/loop.h"
 #include "mem/mem.h"
+#include "shutdown_evidence/shutdown_evidence.h"
 #include "tunnel_client/tunnel_client.h"
 #include "volume/volume_live.h"
 
@@ -188,6 +189,9 @@ static enum err store_member(struct archive_relay *r)
             json_pack("{s:s,s:o?}", "system", (const char *)member->target.data, "path",
                       json_string(path)));
         return ERR_OK;
+    }
+    if (shutdown_evidence_is_open_file(bytes_of_str(path), member->size)) {
+        (void)json_object_set(r->part, "open", json_true());
     }
     return copy_member(r, true);
 }

@@ -4,7 +4,7 @@
  *   1. The index names a part only if the command that produced it has succeeded.
  *   2. A volume that fails costs only that volume: the backup is stored with the volume's previous
  *      part, and the command fails.
- *   3. An incomplete backup displaces no complete one (offsite_retention.c). */
+ *   3. An incomplete backup displaces no complete one (retention.h). */
 #include "offsite/offsite.h"
 
 #include "archive_backup/archive_backup.h"
@@ -14,6 +14,7 @@
 #include "loop/loop.h"
 #include "manifest/manifest.h"
 #include "secret/secret.h"
+#include "shutdown_evidence/shutdown_evidence.h"
 #include "token_cache/token_cache.h"
 #include "tunnel_client/tunnel_client.h"
 #include "volume/volume_live.h"
@@ -38,6 +39,7 @@ struct backup_run {
     json_t *previous; /* the index of the previous backup; NULL until it is needed */
     struct secret_ring ring;
     const char *failed; /* the names of the parts that have failed, each after ", " */
+    const char *holds;  /* tags for the main snapshot, each after a comma */
 };
 
 /* ---- the cluster secret ---------------------------------------------------------------------- */
@@ -181,12 +183,44 @@ static int store_dump_and_files(struct offsite_command_context *o, const char *l
     return CLIENT_OK;
 }
 
+/* True if a service of the volume should run. Jobs, and services that have scaled to zero, end
+ * without a fault. */
+static bool is_any_service_wanted(struct offsite_command_context *o, const json_t *services)
+{
+    JSON_IN_FOREACH (user, services) {
+        const char *target =
+            offsite_sprintf(o, CLI_FLEET_SERVICES "/%s", client_text(user, "name"));
+        json_t *service = NULL;
+        if (json_member_is_true(user, "enabled") &&
+            (offsite_api_get_json(o, target, &service) != CLIENT_OK ||
+             (!cli_fleet_field_is(service, "kind", "job") &&
+              client_number(service, "count") > 0))) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* Judges the files `part` of a volume on which no service runs. */
+static bool has_database_crashed(struct offsite_command_context *o, const json_t *services,
+                                 const json_t *part)
+{
+    const json_t *databases = json_object_get(part, "unsafe");
+    bool lacks_evidence = false;
+    JSON_IN_FOREACH (database, databases) {
+        lacks_evidence |= !shutdown_evidence_exists(bytes_of_str(client_text(database, "system")));
+    }
+    return (json_array_size(databases) > 0 && json_member_is_true(part, "open")) ||
+           (lacks_evidence && is_any_service_wanted(o, services));
+}
+
 static int store_volume(struct offsite_command_context *o, const json_t *volume, json_t *part)
 {
     const char *name = client_text(volume, "name");
     const char *label = offsite_sprintf(o, "volume %s", name);
     const json_t *services = json_object_get(volume, "services");
     bool is_consistent = true;
+    bool is_idle = true;
     /* The volume's contents are about to be replaced, so they must not displace older backups. */
     if (cli_fleet_field_is(volume, "state", "copying")) {
         return client_fail(
@@ -201,6 +235,7 @@ static int store_volume(struct offsite_command_context *o, const json_t *volume,
     JSON_IN_FOREACH (service, services) {
         const char *user = client_text(service, "name");
         if (json_member_is_true(service, "running")) {
+            is_idle = false;
             CLIENT_TRY(run_service_backup_prepare_hook(o, name, user, part, &is_consistent));
         }
     }
@@ -209,6 +244,10 @@ static int store_volume(struct offsite_command_context *o, const json_t *volume,
     }
     CLIENT_TRY(
         offsite_store_files(o, label, volume, offsite_sprintf(o, "%c", VOLUME_LIVE_ALL), part));
+    if (is_idle && has_database_crashed(o, services, part)) {
+        is_consistent = false;
+        (void)json_object_set(part, "crashed", json_true());
+    }
     /* A node of an older version does not look for databases. */
     const json_t *unsafe = json_object_get(part, "unsafe");
     is_consistent = is_consistent || (unsafe != NULL && json_array_size(unsafe) == 0);
@@ -304,8 +343,11 @@ static void report_stored_volume(struct backup_run *run, const json_t *volume, j
     }
     JSON_IN_FOREACH (database, json_object_get(files, "unsafe")) {
         if (json_is_false(json_object_get(part, "consistent"))) {
-            offsite_print("%s: the %s database at %s was copied as it is; add backup.dump", label,
-                          client_text(database, "system"), client_text(database, "path"));
+            offsite_print("%s: the %s database at %s was copied as it is; %s", label,
+                          client_text(database, "system"), client_text(database, "path"),
+                          json_member_is_true(part, "crashed")
+                              ? "start its service, and take another backup"
+                              : "add backup.dump");
         }
     }
     bool may_have_dumps =
@@ -315,7 +357,8 @@ static void report_stored_volume(struct backup_run *run, const json_t *volume, j
     }
     if (may_have_dumps) {
         const json_t *previous = volume_part_in_previous_backup(run, volume);
-        offsite_note_shrunk_dump(run->o, label, part, previous, client_text(run->previous, "id"));
+        offsite_note_shrunk_dump(run->o, label, part, previous, client_text(run->previous, "id"),
+                                 &run->holds);
     }
 }
 
@@ -467,7 +510,7 @@ static const char *add_part_tags(struct offsite_command_context *o, const char *
 static int store_main_snapshot(struct backup_run *run, const char **ret_id)
 {
     struct offsite_command_context *o = run->o;
-    const char *tags = offsite_sprintf(o, OFFSITE_TAG ",cluster:%s%s", o->cluster_id,
+    const char *tags = offsite_sprintf(o, OFFSITE_TAG ",cluster:%s%s%s", o->cluster_id, run->holds,
                                        run->failed[0] != '\0' ? ",incomplete" : "");
     tags = add_part_tags(o, tags, json_object_get(run->index, "volumes"));
     tags = add_part_tags(o, tags, json_object_get(run->index, "logs"));
@@ -478,6 +521,7 @@ static int store_main_snapshot(struct backup_run *run, const char **ret_id)
     }
     json_t *backups = NULL;
     CLIENT_TRY(offsite_list_snapshots_by_tag(o, OFFSITE_TAG, &backups));
+    tags = offsite_add_active_holds(o, tags, backups);
     tags = offsite_sprintf(o, "%s," OFFSITE_SEQUENCE_TAG "%llu", tags,
                            (unsigned long long)offsite_sequence_of(json_array_get(backups, 0)) + 1);
     if (run->failed[0] != '\0') {
@@ -488,7 +532,8 @@ static int store_main_snapshot(struct backup_run *run, const char **ret_id)
     }
     offsite_print("Uploading the state, streams, release archives and images");
     return offsite_run_restic_backup(
-        o, OFFSITE_ARGS("backup", "--json", "--quiet", "--tag", tags, "."), run->stage, ret_id);
+        o, OFFSITE_ARGS("backup", "--json", "--quiet", "--tag", tags, "."), run->stage,
+        "uploading the state", ret_id);
 }
 
 static int stage_cluster_state_snapshot(struct backup_run *run)
@@ -556,7 +601,8 @@ static int take_backup(struct backup_run *run)
 
 int offsite_backup(struct offsite_command_context *o)
 {
-    struct backup_run run = {.o = o, .stage = offsite_sprintf(o, "%s/main", o->dir), .failed = ""};
+    struct backup_run run = {
+        .o = o, .stage = offsite_sprintf(o, "%s/main", o->dir), .failed = "", .holds = ""};
     if (mkdir(run.stage, 0700) != 0) {
         return cli_backup_unwritten(o->client, run.stage, strerrordesc_np(errno));
     }

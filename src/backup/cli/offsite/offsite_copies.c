@@ -1,18 +1,17 @@
 /* The location "cluster:", in which each node can host a repository, and the choice among
- * repositories (ADR 0178).
+ * repositories (ADR 0178). copy_placement.h chooses the hosts.
  *
  * Invariants:
- *   1. All volumes of a node go to the same repository, so one backup has all volumes of a service.
- *   2. A volume that cannot be read stays with the repository that has its last backup, which keeps
- *      that data in each new backup.
- *   3. After a change to an off-site repository, each copy stays until its retention ends.
- *   4. Backups expire early only if no other node has space, and if that can make enough space. */
+ *   1. After a change to an off-site repository, each copy stays until its retention ends.
+ *   2. Backups expire early only if no other node has space, and if that can make enough space. */
 #include "offsite/offsite.h"
 
+#include "copy_placement/copy_placement.h"
 #include "crc/crc32c.h"
 #include "fleet_cli/cli_volume.h"
 #include "json_in/json_member.h"
 #include "loop/loop.h"
+#include "mem/mem.h"
 #include "secret_store/secret_store.h"
 #include "tunnel_client/tunnel_client.h"
 
@@ -343,41 +342,34 @@ static struct bytes zone_of(const json_t *nodes, uint64_t id)
     return BYTES_LITERAL("");
 }
 
-/* Returns the ID of the host for a volume. Among equally good hosts, that is the one whose ID
- * follows that of the volume's node, so the choice is stable and the copies are spread evenly.
- * Unless `first` is 0, chooses a host besides that one and the volume's node, or returns 0. */
-static uint64_t choose_host(const json_t *hosts, const json_t *nodes, const json_t *volume,
-                            uint64_t first)
+/* `nodes` has the labels of all nodes, also of those that are no hosts. */
+static struct copy_placement place_volume(const json_t *hosts, const json_t *nodes,
+                                          const json_t *volume)
 {
-    const uint64_t home = client_number(volume, "node_id");
-    const uint64_t last = client_number(json_object_get(volume, "backup"), "node_id");
-    uint64_t best = 0;
-    int best_rank = -1;
-    if (first == 0 && !cli_fleet_field_is(volume, "state", "ready") &&
-        cli_row(hosts, "id", last) != NULL) {
-        return last;
+    const size_t count = json_array_size(hosts);
+    struct copy_host *candidates = mem_alloc_array(count + 1, sizeof(*candidates));
+    const uint32_t home = cli_fleet_uint_field(volume, "node_id");
+    const struct copied_volume copied = {
+        .node = home,
+        .zone = zone_of(nodes, home),
+        .last_host = cli_fleet_uint_field(json_object_get(volume, "backup"), "node_id"),
+        .is_readable = cli_fleet_field_is(volume, "state", "ready"),
+        .is_replica = cli_fleet_field_is_truthy(volume, "replica_group")};
+    for (size_t i = 0; i < count; i++) {
+        const json_t *host = json_array_get(hosts, i);
+        const uint32_t id = cli_fleet_uint_field(host, "id");
+        candidates[i] =
+            (struct copy_host){id, zone_of(nodes, id), json_member_is_true(host, "is_full")};
     }
-    JSON_IN_FOREACH (host, hosts) {
-        const uint64_t id = client_number(host, "id");
-        if (first != 0 && (id == first || id == home)) {
-            continue;
-        }
-        const int space_rank = !json_member_is_true(host, "is_full") ? 8 : id == last ? 4 : 0;
-        const int rank = (id != home ? 16 : 0) + space_rank +
-                         (!bytes_eq(zone_of(nodes, id), zone_of(nodes, home)) ? 2 : 0) +
-                         (id > home ? 1 : 0);
-        best = rank > best_rank ? id : best;
-        best_rank = rank > best_rank ? rank : best_rank;
-    }
-    return best;
+    const struct copy_placement placement = copy_placement_choose(candidates, count, &copied);
+    mem_free(candidates);
+    return placement;
 }
 
-/* A replica group survives the loss of any node, so its backup must too, and has two hosts. */
 static bool is_host_of(const json_t *hosts, const json_t *nodes, const json_t *volume, uint64_t id)
 {
-    const uint64_t first = choose_host(hosts, nodes, volume, 0);
-    return id == first || (cli_fleet_field_is_truthy(volume, "replica_group") &&
-                           id == choose_host(hosts, nodes, volume, first));
+    const struct copy_placement placement = place_volume(hosts, nodes, volume);
+    return id == placement.first || id == placement.second;
 }
 
 /* Adds the object "volumes" to each host that gets a backup. A repository without volumes gets one

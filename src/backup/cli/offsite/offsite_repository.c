@@ -12,6 +12,7 @@
 #include "loop/loop.h"
 #include "mem/mem.h"
 #include "process/process.h"
+#include "retention/retention.h"
 
 #include <stdlib.h>
 #include <unistd.h>
@@ -212,7 +213,7 @@ static bool is_retained(const json_t *repository)
          i++) {
         end_ms = cron_next_run(bytes_of_str(client_text(repository, "schedule")), end_ms);
     }
-    return max_u64(end_ms, replaced_ms + OFFSITE_HOLD_MS) >= now_ms;
+    return max_u64(end_ms, replaced_ms + RETENTION_HOLD_MS) >= now_ms;
 }
 
 static int load_earlier_repositories(struct offsite_command_context *o)

@@ -260,7 +260,7 @@ int offsite_record_succession(struct offsite_command_context *o, const char *id,
                                            bytes_of_str(tags)));
     return offsite_run_restic_backup(
         o, OFFSITE_ARGS("backup", "--json", "--quiet", "--tag", tags, "succession"), o->dir,
-        &written);
+        "recording the restore in the repository", &written);
 }
 
 const json_t *offsite_newest_of_cluster(const json_t *list, const char *cluster)
@@ -285,11 +285,11 @@ static int read_snapshot_id(struct offsite_command_context *o, const json_t *sum
 }
 
 int offsite_run_restic_backup(struct offsite_command_context *o, const char *const *args,
-                              const char *cwd, const char **ret_id)
+                              const char *cwd, const char *activity, const char **ret_id)
 {
     struct offsite_child_process_spec restic = offsite_restic_child_spec(o, args);
     restic.cwd = cwd;
-    restic.activity = "uploading the state";
+    restic.activity = activity;
     return read_snapshot_id(o, run_child_for_json_output(o, restic), ret_id);
 }
 
@@ -483,6 +483,9 @@ int offsite_download_cluster_state(struct offsite_command_context *o, const json
 
 const char *offsite_consistency_warning(const json_t *part)
 {
+    if (json_member_is_true(part, "crashed")) {
+        return "; copied after a crash, so the database may not recover from it";
+    }
     return json_is_false(json_object_get(part, "consistent"))
                ? "; copied while in use, which is not safe for a database"
                : "";

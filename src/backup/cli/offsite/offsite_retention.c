@@ -1,44 +1,12 @@
-/* Decides which backups of this cluster are kept, and deletes the others with their parts.
- *
- * A *period* is the time from one scheduled backup to the next. With a retention of N, these stay:
- *
- *   - the newest N complete backups, and the last complete backup of each of N periods, so that
- *     retries and extra backups do not shorten the history;
- *   - the last incomplete backup of each of N periods, unless it is older than all of those;
- *   - the newest backup of each volume that has passed verification;
- *   - the last backup before a dump became much smaller, for OFFSITE_HOLD_MS.
- *
- * A *mark* is an empty snapshot that records that a verification has passed or failed. A tag on the
- * backup itself would change the backup's ID. */
+/* Describes a repository's snapshots to retention.h, and deletes those that have expired. */
 #include "offsite/offsite.h"
 
-#include "cron/cron.h"
 #include "fleet_cli/fleet_cli.h"
 #include "json_in/json_in.h"
 #include "loop/loop.h"
+#include "retention/retention.h"
 
 #include <unistd.h>
-
-/* A part that no backup names may belong to a backup in progress until it is this old. */
-#define ORPHAN_AGE_MS (7ULL * 24 * 3600 * 1000)
-
-struct retention {
-    struct offsite_command_context *o;
-    const json_t *index;      /* of the new backup */
-    json_t *backups;          /* of all clusters, newest first */
-    const json_t *successors; /* see offsite_expire_superseded; NULL in the current repository */
-    json_t *held; /* the short IDs of the backups that stay regardless of age, as keys */
-    json_t *kept;
-    json_t *expired;
-    json_t *forgotten; /* the other snapshots to delete */
-};
-
-/* Counts backups of one kind, from the newest to the oldest. */
-struct period_count {
-    uint64_t backups;
-    uint64_t periods;
-    clk_ms last_period;
-};
 
 int offsite_mark_verified(struct offsite_command_context *o, const char *id, const json_t *index,
                           const char *volume, bool has_passed)
@@ -52,252 +20,280 @@ int offsite_mark_verified(struct offsite_command_context *o, const char *id, con
     (void)unlink(path);
     CLIENT_TRY(offsite_create_private_file(o, path, bytes_of_str(tags)));
     return offsite_run_restic_backup(
-        o, OFFSITE_ARGS("backup", "--json", "--quiet", "--tag", tags, "verified"), o->dir, &mark);
+        o, OFFSITE_ARGS("backup", "--json", "--quiet", "--tag", tags, "verified"), o->dir,
+        "recording the result of the verification", &mark);
 }
 
-/* Superseded copies on the nodes also expire if a recovery has changed the cluster's ID. */
-static bool is_own(const struct retention *r, const json_t *snapshot)
+/* ---- from snapshots to the retention's types ------------------------------------------------- */
+
+static struct bytes text_of(const json_t *object, const char *key)
 {
-    return r->successors != NULL || offsite_belongs_to(snapshot, r->o->cluster_id);
+    return bytes_of_str(client_text(object, key));
 }
 
-static bool is_older_than(const json_t *object, uint64_t age_ms)
+static struct bytes short_id(const char *id)
 {
-    const uint64_t time_ms = cli_fleet_time_field(object, "time");
-    return time_ms > 0 && time_ms + age_ms < loop_wall_clock();
+    return bytes_of(id, strnlen(id, OFFSITE_ID_LEN));
 }
 
-/* `seen` has the volumes for which a newer backup has passed. */
-static void hold_if_verified(struct retention *r, const json_t *backup, json_t *seen)
+/* Returns the rest of each tag that begins with `prefix`. */
+static const struct bytes *read_tags(struct offsite_command_context *o, const json_t *snapshot,
+                                     struct bytes prefix, size_t *ret_count)
 {
-    JSON_IN_FOREACH (mark, json_object_get(backup, "marks")) {
-        const char *volume = offsite_tag_value(mark, OFFSITE_VOLUME_TAG);
-        const char *id = offsite_tag_value(mark, "backup:");
-        const bool is_gone = json_object_get(json_object_get(r->index, "volumes"), volume) == NULL;
-        if (!offsite_has_tag(mark, OFFSITE_MARK_TAG) ||
-            !cli_fleet_field_is(backup, "short_id", id)) {
-            continue;
+    const json_t *tags = json_object_get(snapshot, "tags");
+    struct bytes *values = offsite_alloc(o, (json_array_size(tags) + 1) * sizeof(*values));
+    size_t count = 0;
+    JSON_IN_FOREACH (tag, tags) {
+        const struct bytes text = bytes_of(json_string_value(tag), json_string_length(tag));
+        if (bytes_has_prefix(text, prefix)) {
+            values[count++] = bytes_from(text, prefix.len);
         }
-        if (json_object_get(seen, volume) == NULL &&
-            !(is_gone && is_older_than(mark, OFFSITE_HOLD_MS))) {
-            (void)json_object_set(r->held, id, json_true());
-        }
-        if (!offsite_has_failed(backup, volume)) {
-            (void)json_object_set(seen, volume, json_true());
+    }
+    *ret_count = count;
+    return values;
+}
+
+static void read_holds(struct offsite_command_context *o, const json_t *snapshot,
+                       struct retention_backup *backup)
+{
+    size_t count = 0;
+    const struct bytes *tags = read_tags(o, snapshot, BYTES_LITERAL(OFFSITE_HOLD_TAG), &count);
+    struct retention_hold *holds = offsite_alloc(o, (count + 1) * sizeof(*holds));
+    backup->holds = holds;
+    for (size_t i = 0; i < count; i++) {
+        const size_t colon = bytes_find(tags[i], ':');
+        uint64_t since_s = 0;
+        if (colon < tags[i].len &&
+            text_parse_u64(bytes_from(tags[i], colon + 1), &since_s) == ERR_OK) {
+            holds[backup->hold_count++] =
+                (struct retention_hold){bytes_of(tags[i].data, colon), since_s * 1000};
         }
     }
 }
 
-static void hold_verified_backups(struct retention *r)
+static void read_marks(struct offsite_command_context *o, const json_t *listed,
+                       struct retention_backup *backup)
 {
-    json_t *seen = offsite_keep_json_until_exit(r->o, json_object());
-    JSON_IN_FOREACH (backup, r->successors) {
-        if (offsite_belongs_to(backup, r->o->cluster_id)) {
-            hold_if_verified(r, backup, seen);
-        }
-    }
-    JSON_IN_FOREACH (backup, r->backups) {
-        if (is_own(r, backup)) {
-            hold_if_verified(r, backup, seen);
-        }
+    struct retention_mark *marks = offsite_alloc(o, (json_array_size(listed) + 1) * sizeof(*marks));
+    backup->marks = marks;
+    JSON_IN_FOREACH (mark, listed) {
+        marks[backup->mark_count++] = (struct retention_mark){
+            .id = text_of(mark, "id"),
+            .volume = bytes_of_str(offsite_tag_value(mark, OFFSITE_VOLUME_TAG)),
+            .backup = bytes_of_str(offsite_tag_value(mark, "backup:")),
+            .time_ms = cli_fleet_time_field(mark, "time"),
+            .has_passed = offsite_has_tag(mark, OFFSITE_MARK_TAG)};
     }
 }
 
-static bool has_shrunk(const json_t *part, const json_t *larger)
+/* The result has the order of `listed`. With `cluster` NULL, all backups count as the cluster's. */
+static struct retention_backup *read_backups(struct offsite_command_context *o,
+                                             const json_t *listed, const char *cluster)
 {
-    return offsite_is_dump(part) &&
-           client_number(part, "bytes") < client_number(larger, "bytes") / 10;
+    struct retention_backup *backups =
+        offsite_alloc(o, (json_array_size(listed) + 1) * sizeof(*backups));
+    for (size_t i = 0; i < json_array_size(listed); i++) {
+        const json_t *snapshot = json_array_get(listed, i);
+        struct retention_backup *backup = &backups[i];
+        *backup = (struct retention_backup){
+            .id = text_of(snapshot, "short_id"),
+            .time_ms = cli_fleet_time_field(snapshot, "time"),
+            .is_own = cluster == NULL || offsite_belongs_to(snapshot, cluster),
+            .is_complete = !offsite_has_tag(snapshot, "incomplete")};
+        backup->parts = read_tags(o, snapshot, BYTES_LITERAL("part:"), &backup->part_count);
+        read_holds(o, snapshot, backup);
+        read_marks(o, json_object_get(snapshot, "marks"), backup);
+    }
+    return backups;
 }
 
-/* `index` is the newest one in the repository. Its backup stays too, since it records the holds. */
-static void hold_backups_before_shrunk_dumps(struct retention *r, const json_t *index)
+/* `part` may be NULL. */
+static struct retention_volume read_volume(const char *name, const json_t *part)
+{
+    const json_t *earlier = json_object_get(part, "shrunk_from");
+    return (struct retention_volume){.name = bytes_of_str(name),
+                                     .is_dump = offsite_is_dump(part),
+                                     .size = client_number(part, "bytes"),
+                                     .time_ms = cli_fleet_time_field(part, "time"),
+                                     .earlier = {text_of(earlier, "backup"),
+                                                 client_number(earlier, "bytes"),
+                                                 cli_fleet_time_field(earlier, "time")}};
+}
+
+/* `index` may be NULL. */
+static struct retention_index read_index(struct offsite_command_context *o, const json_t *index,
+                                         const char *id)
 {
     json_t *parts = json_object_get(index, "volumes");
+    struct retention_volume *volumes =
+        offsite_alloc(o, (json_object_size(parts) + 1) * sizeof(*volumes));
+    size_t count = 0;
     OFFSITE_FOREACH_KEY (at, parts) {
-        const json_t *part = json_object_iter_value(at);
-        const json_t *current =
-            json_object_get(json_object_get(r->index, "volumes"), json_object_iter_key(at));
-        const json_t *larger = offsite_is_dump(part) && has_shrunk(current, part)
-                                   ? part
-                                   : json_object_get(part, "shrunk_from");
-        if (larger != NULL && !is_older_than(larger, OFFSITE_HOLD_MS)) {
-            (void)json_object_set(
-                r->held, client_text(json_object_get(part, "shrunk_from"), "backup"), json_true());
-            (void)json_object_set(r->held, client_text(index, "id"), json_true());
+        volumes[count++] = read_volume(json_object_iter_key(at), json_object_iter_value(at));
+    }
+    return (struct retention_index){short_id(id), volumes, count};
+}
+
+/* ---- dumps that have shrunk ------------------------------------------------------------------ */
+
+/* Appends the tag of the hold, unless it has ended or `tags` has it already. */
+static const char *add_hold_tag(struct offsite_command_context *o, const char *tags,
+                                const struct retention_hold *hold)
+{
+    if (!retention_is_hold_active(hold, loop_wall_clock())) {
+        return tags;
+    }
+    const char *tag =
+        offsite_sprintf(o, "," OFFSITE_HOLD_TAG "%.*s:%llu", BYTES_PRINT(hold->backup),
+                        (unsigned long long)(hold->since_ms / 1000));
+    return strstr(tags, tag) != NULL ? tags : offsite_sprintf(o, "%s%s", tags, tag);
+}
+
+const char *offsite_add_active_holds(struct offsite_command_context *o, const char *tags,
+                                     const json_t *listed)
+{
+    const struct retention_backup *backups = read_backups(o, listed, o->cluster_id);
+    for (size_t i = 0; i < json_array_size(listed); i++) {
+        for (size_t k = 0; backups[i].is_own && k < backups[i].hold_count; k++) {
+            tags = add_hold_tag(o, tags, &backups[i].holds[k]);
         }
     }
+    return tags;
 }
 
 void offsite_note_shrunk_dump(struct offsite_command_context *o, const char *label, json_t *part,
-                              const json_t *previous, const char *previous_backup)
+                              const json_t *previous, const char *previous_backup,
+                              const char **tags)
 {
-    json_t *larger = json_object_get(previous, "shrunk_from");
-    if (larger == NULL && cli_fleet_field_is_truthy(previous, "service")) {
-        larger = offsite_keep_json_until_exit(
-            o, json_pack("{s:s,s:I,s:s}", "backup", previous_backup, "bytes",
-                         (json_int_t)client_number(previous, "bytes"), "time",
-                         offsite_format_current_time(o)));
+    const struct retention_volume volume = read_volume("", part);
+    const struct retention_volume before = read_volume("", previous);
+    const struct retention_comparison found =
+        retention_compare_dumps(&volume, &before, short_id(previous_backup), loop_wall_clock());
+    const struct retention_dump *earlier = &found.earlier;
+    char since[25];
+    if (earlier->backup.len > 0) {
+        text_utc(earlier->since_ms, since);
+        (void)json_object_set_new(part, "shrunk_from",
+                                  json_pack("{s:s%,s:I,s:s}", "backup", earlier->backup.data,
+                                            earlier->backup.len, "bytes", (json_int_t)earlier->size,
+                                            "time", since));
     }
-    if (is_older_than(larger, OFFSITE_HOLD_MS)) {
-        return;
+    if (found.has_shrunk) {
+        (void)client_fail(o->client, CLIENT_OK,
+                          "warning: %s: the dump has shrunk from %s to %s. Backup %.*s has the "
+                          "larger dump, and is kept for 30 days",
+                          label, offsite_format_size(o, earlier->size),
+                          offsite_format_size(o, volume.size), BYTES_PRINT(earlier->backup));
     }
-    /* The files of a stopped service pass the last dump on, to be compared with the next. */
-    if (!offsite_is_dump(part) || has_shrunk(part, larger)) {
-        (void)json_object_set(part, "shrunk_from", larger);
-    }
-    if (has_shrunk(part, larger)) {
-        (void)client_fail(
-            o->client, CLIENT_OK,
-            "warning: %s: the dump has shrunk from %s to %s. Backup %s has the larger "
-            "dump, and is kept for 30 days",
-            label, offsite_format_size(o, client_number(larger, "bytes")),
-            offsite_format_size(o, client_number(part, "bytes")), client_text(larger, "backup"));
+    for (size_t i = 0; i < COUNT_OF(found.holds); i++) {
+        *tags = add_hold_tag(o, *tags, &found.holds[i]);
     }
 }
 
-/* Without a schedule, each backup has its own period. */
-static bool count_and_keep(struct period_count *count, const json_t *backup, const char *schedule,
-                           uint64_t keep)
+/* ---- deleting -------------------------------------------------------------------------------- */
+
+/* Adds the IDs of the expired backups and of their unused marks as keys to `expired`. Returns the
+ * number of those backups. `listed` has the snapshots of the retention's backups. */
+static size_t add_expired_backups(struct offsite_command_context *o, const struct retention *r,
+                                  const json_t *listed, json_t *expired)
 {
-    const clk_ms period =
-        cron_next_run(bytes_of_str(schedule), cli_fleet_time_field(backup, "time"));
-    const bool is_last_of_period = period == 0 || period != count->last_period;
-    count->last_period = period;
-    count->backups++;
-    count->periods += is_last_of_period;
-    return is_last_of_period && count->periods <= keep;
+    size_t count = 0;
+    for (size_t i = 0; i < r->count; i++) {
+        const struct retention_backup *backup = &r->backups[i];
+        if (backup->is_kept) {
+            continue;
+        }
+        count++;
+        (void)json_object_set(expired, client_text(json_array_get(listed, i), "id"), json_true());
+        for (size_t k = 0; k < backup->mark_count; k++) {
+            const struct bytes id = backup->marks[k].id;
+            if (id.len > 0 && !retention_keeps_mark(r, id)) {
+                (void)json_object_set(expired, offsite_sprintf(o, "%.*s", BYTES_PRINT(id)),
+                                      json_true());
+            }
+        }
+    }
+    return count;
 }
 
-static void select_expired(struct retention *r, const char *schedule, uint64_t keep)
+static int forget_snapshots(struct offsite_command_context *o, json_t *ids)
 {
-    struct period_count complete = {0};
-    struct period_count incomplete = {0};
-    JSON_IN_FOREACH (backup, r->successors) {
-        /* The repository may also have been in use before the superseded one. */
-        if (offsite_belongs_to(backup, r->o->cluster_id) &&
-            !offsite_has_tag(backup, "incomplete") &&
-            cli_fleet_time_field(backup, "time") >
-                cli_fleet_time_field(json_array_get(r->backups, 0), "time")) {
-            (void)count_and_keep(&complete, backup, schedule, keep);
-        }
-    }
-    for (size_t i = 0; i < json_array_size(r->backups); i++) {
-        json_t *backup = json_array_get(r->backups, i);
-        bool is_kept = true;
-        if (is_own(r, backup) && offsite_has_tag(backup, "incomplete")) {
-            is_kept =
-                count_and_keep(&incomplete, backup, schedule, keep) && complete.periods < keep;
-        } else if (is_own(r, backup)) {
-            is_kept = count_and_keep(&complete, backup, schedule, keep) || complete.backups <= keep;
-        }
-        is_kept = is_kept || json_object_get(r->held, client_text(backup, "short_id")) != NULL;
-        (void)json_array_append(is_kept ? r->kept : r->expired, backup);
-    }
-}
-
-static bool is_part_of_any(struct retention *r, const json_t *part, const json_t *backups)
-{
-    const char *tag = offsite_sprintf(r->o, "part:%.*s", OFFSITE_ID_LEN, client_text(part, "id"));
-    JSON_IN_FOREACH (backup, backups) {
-        if (offsite_has_tag(backup, tag)) {
-            return true;
-        }
-    }
-    return false;
-}
-
-/* A mark stays as long as any backup to which it applies. */
-static void forget_unused_marks(struct retention *r)
-{
-    json_t *unused = offsite_keep_json_until_exit(r->o, json_object());
-    JSON_IN_FOREACH (backup, r->expired) {
-        JSON_IN_FOREACH (mark, json_object_get(backup, "marks")) {
-            (void)json_object_set_new(unused, client_text(mark, "id"), json_deep_copy(mark));
-        }
-    }
-    JSON_IN_FOREACH (backup, r->kept) {
-        JSON_IN_FOREACH (mark, json_object_get(backup, "marks")) {
-            (void)json_object_del(unused, client_text(mark, "id"));
-        }
-    }
-    OFFSITE_FOREACH_KEY (at, unused) {
-        (void)json_array_append(r->forgotten, json_object_iter_value(at));
-    }
-}
-
-static int forget_expired(struct retention *r)
-{
-    json_t *parts = NULL;
-    CLIENT_TRY(offsite_list_snapshots_by_tag(r->o, OFFSITE_PART_TAG, &parts));
-    for (size_t i = 0; i < json_array_size(parts); i++) {
-        json_t *part = json_array_get(parts, i);
-        if (is_own(r, part) && !is_part_of_any(r, part, r->kept) &&
-            (is_part_of_any(r, part, r->expired) || is_older_than(part, ORPHAN_AGE_MS))) {
-            (void)json_array_append(r->forgotten, part);
-        }
-    }
-    forget_unused_marks(r);
-    offsite_print("Deleting old backups: %zu", json_array_size(r->expired));
-    (void)json_array_extend(r->expired, r->forgotten);
-    const char **args = offsite_alloc(r->o, (json_array_size(r->expired) + 4) * sizeof(*args));
+    const char **args = offsite_alloc(o, (json_object_size(ids) + 4) * sizeof(*args));
     size_t count = 0;
     args[count++] = "forget";
     args[count++] = "--quiet";
     args[count++] = "--prune";
-    JSON_IN_FOREACH (snapshot, r->expired) {
-        args[count++] = client_text(snapshot, "id");
+    OFFSITE_FOREACH_KEY (at, ids) {
+        args[count++] = json_object_iter_key(at);
     }
     args[count] = NULL;
-    const struct offsite_child_process_spec restic = offsite_restic_child_spec(r->o, args);
-    return offsite_run_child(r->o, &restic);
+    const struct offsite_child_process_spec restic = offsite_restic_child_spec(o, args);
+    return offsite_run_child(o, &restic);
 }
 
-/* Needs the fields up to `held`. `newest` is the newest index in the repository. */
-static int apply_retention(struct retention *r, const json_t *newest)
+/* Completes `r`, which has its indexes and successors, with the settings and the backups `listed`,
+ * and deletes what has expired. `cluster` is as for read_backups. */
+static int apply_retention(struct offsite_command_context *o, struct retention *r,
+                           const json_t *listed, const char *cluster, bool *ret_is_empty)
 {
-    struct offsite_command_context *o = r->o;
     const bool is_explicit = o->options->keep > 0;
-    r->kept = offsite_keep_json_until_exit(o, json_array());
-    r->expired = offsite_keep_json_until_exit(o, json_array());
-    r->forgotten = offsite_keep_json_until_exit(o, json_array());
-    hold_verified_backups(r);
-    hold_backups_before_shrunk_dumps(r, newest);
-    select_expired(r, is_explicit ? "" : client_text(o->repository, "schedule"),
-                   is_explicit ? o->options->keep : client_number(o->repository, "keep"));
-    return json_array_size(r->expired) == 0 ? CLIENT_OK : forget_expired(r);
+    json_t *expired = offsite_keep_json_until_exit(o, json_object());
+    json_t *parts = NULL;
+    r->schedule = is_explicit ? BYTES_LITERAL("") : text_of(o->repository, "schedule");
+    r->keep = is_explicit ? o->options->keep : client_number(o->repository, "keep");
+    r->now_ms = loop_wall_clock();
+    r->backups = read_backups(o, listed, cluster);
+    r->count = json_array_size(listed);
+    retention_select(r);
+    const size_t count = add_expired_backups(o, r, listed, expired);
+    if (count > 0) {
+        CLIENT_TRY(offsite_list_snapshots_by_tag(o, OFFSITE_PART_TAG, &parts));
+        JSON_IN_FOREACH (part, parts) {
+            const char *id = client_text(part, "id");
+            if ((cluster == NULL || offsite_belongs_to(part, cluster)) &&
+                !retention_keeps_part(r, short_id(id), cli_fleet_time_field(part, "time"))) {
+                (void)json_object_set(expired, id, json_true());
+            }
+        }
+        offsite_print("Deleting old backups: %zu", count);
+        CLIENT_TRY(forget_snapshots(o, expired));
+    }
+    *ret_is_empty = count == r->count;
+    return CLIENT_OK;
 }
 
 int offsite_delete_old_backups(struct offsite_command_context *o, const json_t *index,
                                const char *id)
 {
-    struct retention r = {.o = o,
-                          .index = index,
-                          .held = offsite_keep_json_until_exit(o, json_pack("{s:b}", id, true))};
+    const struct retention_index newest = read_index(o, index, id);
+    struct retention r = {.current = newest, .newest = newest};
+    json_t *listed = NULL;
+    bool is_empty = false;
     if (o->options->keep == 0 && client_number(o->repository, "keep") == 0) {
         return CLIENT_OK;
     }
-    CLIENT_TRY(offsite_list_snapshots_by_tag(o, OFFSITE_TAG, &r.backups));
-    return apply_retention(&r, index) == CLIENT_OK
+    CLIENT_TRY(offsite_list_snapshots_by_tag(o, OFFSITE_TAG, &listed));
+    return apply_retention(o, &r, listed, o->cluster_id, &is_empty) == CLIENT_OK
                ? CLIENT_OK
                : client_fail(o->client, CLIENT_FAILED,
                              "backup %s was stored, but restic could not delete the old backups",
                              id);
 }
 
+/* Superseded copies on the nodes also expire if a recovery has changed the cluster's ID. */
 int offsite_expire_superseded(struct offsite_command_context *o, const json_t *successors,
                               const json_t *index, bool *ret_is_empty)
 {
-    struct retention r = {.o = o,
-                          .index = index,
-                          .successors = successors,
-                          .held = offsite_keep_json_until_exit(o, json_object())};
+    struct retention r = {.successors = read_backups(o, successors, o->cluster_id),
+                          .successor_count = json_array_size(successors),
+                          .current = read_index(o, index, client_text(index, "id"))};
+    json_t *listed = NULL;
     json_t *newest = NULL;
-    CLIENT_TRY(offsite_list_snapshots_by_tag(o, OFFSITE_TAG, &r.backups));
-    if (json_array_size(r.backups) > 0) {
-        CLIENT_TRY(offsite_read_backup_index(
-            o, client_text(json_array_get(r.backups, 0), "short_id"), &newest));
+    CLIENT_TRY(offsite_list_snapshots_by_tag(o, OFFSITE_TAG, &listed));
+    if (json_array_size(listed) > 0) {
+        CLIENT_TRY(offsite_read_backup_index(o, client_text(json_array_get(listed, 0), "short_id"),
+                                             &newest));
     }
-    CLIENT_TRY(apply_retention(&r, newest));
-    *ret_is_empty = json_array_size(r.kept) == 0;
-    return CLIENT_OK;
+    r.newest = read_index(o, newest, client_text(newest, "id"));
+    return apply_retention(o, &r, listed, NULL, ret_is_empty);
 }

@@ -418,8 +418,9 @@
       "Run \"flotilla backups now\", or set \"backup.skip\" in the service file.")                 \
     X(PROBLEM_VOLUME_BACKUP_INCONSISTENT, "volume_backup_inconsistent", CLUSTER, WARNING, 0, 0,    \
       "The backup of volume {part} may be inconsistent",                                           \
-      "Its files changed while they were copied, so a database may not start from them.",          \
-      "Set \"backup.dump\" or \"backup.prepare\" in the service file.")                            \
+      "Its files were copied in use or after a crash, so a database may not start from them.",     \
+      "Set \"backup.dump\" or \"backup.prepare\" in the service file, and run "                    \
+      "\"flotilla backups now\" while the service runs.")                                          \
     X(PROBLEM_VOLUME_BACKUP_SAME_NODE, "volume_backup_same_node", CLUSTER, WARNING, 600,           \
       AFTER_QUORUM,                                                                                \
       "Volume {part} has no second copy",                                                          \
