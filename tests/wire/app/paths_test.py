@@ -154,19 +154,35 @@ def no_call_fails_while_only_the_raft_port_is_blocked() -> None:
             wait("ps qualifies the state", lambda: "pinned counts as down because n3 is unreachable" in site.flotilla("ps"))
 
 
+def blocked() -> set[str]:
+    """Returns the nodes whose public port is listed as blocked."""
+    listed = [one for problem in site.machines[0].api("/v1/flotilla/problems")["problems"] for one in (problem, *problem["consequences"])]
+    return {one["subject"] for one in listed if one["code"] == "public_port_blocked"}
+
+
 def public_ports_are_probed_outside_the_tunnel() -> None:
     first, second, third = site.machines
-
-    def blocked() -> set[str]:
-        listed = [one for problem in first.api("/v1/flotilla/problems")["problems"] for one in (problem, *problem["consequences"])]
-        return {one["subject"] for one in listed if one["code"] == "public_port_blocked"}
-
     site.wait_healthy()
     with filtering(third, "tcp dport 443 drop"), filtering(second, "meta l4proto udp drop"):
         wait("only the blocked port is named", lambda: blocked() == {"n3"})
         third.run("nft", "flush table inet fault")
         wait("the blocked tunnel is not taken for a blocked port", lambda: not blocked())
     wait("the tunnel works", lambda: passing(first, "api") == [1, 2, 3])
+
+
+def a_blocked_tunnel_is_no_blocked_port_although_probes_of_other_ports_use_it() -> None:
+    first, second, third = site.machines
+    second.run("flotilla", "cluster", "configure", "gateway-tls", ":8443")
+    with filtering(second, "tcp dport 8443 tcp flags syn counter"):
+        wait("the new port is probed", lambda: int(second.run("nft", "list table inet fault").split("packets")[1].split()[0]) >= 4)
+    # The third machine's port fails later, so a wrong verdict on the second would be listed by then.
+    tunnel_of_second = f"ip saddr {second.public} meta l4proto udp drop"
+    with filtering(first, tunnel_of_second), filtering(third, tunnel_of_second):
+        wait("the tunnel is broken", lambda: passing(third, "api") == [1, 3])
+        third.run("nft", "add rule inet fault in iifname eth0 tcp dport 443 drop")
+        wait("the blocked port is named", lambda: "n3" in blocked())
+        equal(blocked(), {"n3"})
+    wait("no port is blocked", lambda: not blocked())
 
 
 def the_registrations_of_a_lost_machine_are_unlisted() -> None:
@@ -186,4 +202,5 @@ def the_registrations_of_a_lost_machine_are_unlisted() -> None:
 
 if __name__ == "__main__":
     sys.exit(run_cases(site, [a_node_avoids_the_instances_behind_its_blocked_tunnel, no_call_fails_while_only_the_raft_port_is_blocked,
-                              public_ports_are_probed_outside_the_tunnel, the_registrations_of_a_lost_machine_are_unlisted]))
+                              public_ports_are_probed_outside_the_tunnel, a_blocked_tunnel_is_no_blocked_port_although_probes_of_other_ports_use_it,
+                              the_registrations_of_a_lost_machine_are_unlisted]))

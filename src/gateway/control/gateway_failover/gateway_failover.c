@@ -2,6 +2,7 @@
 #include "gateway_failover/gateway_failover.h"
 
 #include "bytes/buf_local.h"
+#include "catalog/catalog_paths.h"
 #include "clk/clk_now.h"
 #include "controller/controller.h"
 #include "gateway_set/gateway_set.h"
@@ -88,10 +89,32 @@ static void send_probe(struct port_probe *probe, const char *address)
     }
 }
 
+static enum err stop_if_path_is_broken(void *node, struct table_txn *catalog)
+{
+    return catalog_path_to(catalog, *(uint32_t *)node) == MEMBER_PATH_BROKEN ? ERR_EXISTS : ERR_OK;
+}
+
+/* The routing rules exempt only the responses of the standard ports from the tunnel, and only from
+ * feature level 6. Any other probe of a node that still reports may fail because the tunnel is
+ * blocked. */
+static bool may_tunnel_explain_failure(const struct gateway_failover *self, uint32_t node)
+{
+    struct net_addr addr;
+    const bool avoids_tunnel =
+        net_addr_parse(bytes_of_str(self->set.peers[node].report.address), &addr) == ERR_OK &&
+        (net_addr_port(&addr) == 80 || net_addr_port(&addr) == 443) &&
+        node_level(self->controller.node) >= LEVEL_SIXTH;
+    return !avoids_tunnel && self->set.peers[node].rounds_left > 0 &&
+           node_peek(self->controller.edge, CATALOG_GROUP, stop_if_path_is_broken, &node) ==
+               ERR_EXISTS;
+}
+
 /* The kernel completes a probe between two rounds, so a busy server neither wakes up for it nor
  * misjudges it. An open port is probed in every second round. */
-static void run_probe_round(struct port_probe *probe, struct gateway_set_peer *peer)
+static void run_probe_round(struct gateway_failover *self, uint32_t node)
 {
+    struct port_probe *probe = &self->probes[node];
+    struct gateway_set_peer *peer = &self->set.peers[node];
     struct net_addr connected;
     const bool has_connected = probe->is_sent && net_peer_addr(probe->fd, &connected) == ERR_OK;
     const bool is_pending = probe->is_recent && !has_connected;
@@ -99,7 +122,7 @@ static void run_probe_round(struct port_probe *probe, struct gateway_set_peer *p
     if (is_pending) {
         return;
     }
-    if (probe->is_sent) {
+    if (probe->is_sent && (has_connected || !may_tunnel_explain_failure(self, node))) {
         gateway_set_count_probe(peer, has_connected);
     }
     if (has_connected) {
@@ -141,7 +164,7 @@ static void probe_members(struct gateway_failover *self)
     for (raft_node_id id = 0; id < GATEWAY_SET_NODES; id++) {
         if (is_member[id]) {
             self->set.peers[id].is_member = true;
-            run_probe_round(&self->probes[id], &self->set.peers[id]);
+            run_probe_round(self, id);
         } else if (self->set.peers[id].is_member || self->probes[id].is_sent) {
             self->set.peers[id] = (struct gateway_set_peer){0};
             cancel_probe(&self->probes[id]);
