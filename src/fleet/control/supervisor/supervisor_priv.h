@@ -118,7 +118,7 @@ struct supervised_progress {
     bool has_responded;            /* to that probe, since the last check */
     bool has_ever_responded;       /* to that probe, in the current process */
     bool is_probe_routine;         /* nothing had failed when the probe was sent */
-    bool skips_handlers;           /* the process has no handler for the probe's path */
+    bool skips_handlers;           /* the process seems to ignore the probe's path */
     bool is_hang_reported;         /* in the fleet table */
     uint32_t stalled_checks;       /* of a TCP server, in a row */
     const char *stall;             /* the evidence of the last such check */

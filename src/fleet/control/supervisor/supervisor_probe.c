@@ -54,6 +54,7 @@ struct probe_request {
     struct http_fetch fetch;
     struct probe *call;    /* the gRPC health check */
     struct bytes output;   /* its output, while the verdict is handled */
+    bool skips_handlers;   /* see struct supervised_progress */
     bool verifies;         /* true for the request of verify_route */
     unsigned redirects;    /* that led to this request */
     bool was_given_cookie; /* by one of those redirects */
@@ -274,7 +275,10 @@ static void finish_probe_request(struct probe_request *request, bool passes)
     if (probe != NULL && probe == &probe->instance->progress.probe) {
         struct supervised_progress *progress = &probe->instance->progress;
         progress->has_responded = has_any_response(request);
-        progress->has_ever_responded |= progress->has_responded;
+        if (progress->has_responded && !request->skips_handlers) {
+            progress->has_ever_responded = true;
+            progress->skips_handlers = false;
+        }
         probe->request = NULL;
     } else if (probe != NULL) {
         char text[PROBE_MESSAGE_MAX] = "";
@@ -423,7 +427,8 @@ static void start_network_probe(struct supervised_probe *probe, const struct man
     char *host_copy = request->path + given->get.len + 1;
     bytes_copy(host_copy, host);
     const struct supervised_progress *progress = &probe->instance->progress;
-    const size_t first_field = probe == &progress->probe && progress->skips_handlers ? 0 : 1;
+    request->skips_handlers = probe == &progress->probe && progress->skips_handlers;
+    const size_t first_field = request->skips_handlers ? 0 : 1;
     const size_t end_field = COUNT_OF(FIELDS) - (verifies ? 0 : 1);
     request->fetch = (struct http_fetch){.addr = request->addr,
                                          .host = bytes_of(host_copy, host.len),
@@ -449,6 +454,7 @@ void supervised_probe_progress(struct supervised_instance *it, bool is_routine)
     if (probe->request == NULL) {
         probe->attempts.started_at = supervised_loop_time(it);
         it->progress.is_probe_routine = is_routine;
+        it->progress.skips_handlers &= !is_routine; /* the last probe may only have been slow */
         start_network_probe(probe, &given, is_grpc ? LIFECYCLE_METHOD_GRPC : LIFECYCLE_METHOD_GET,
                             false);
     }
@@ -502,11 +508,13 @@ void supervised_adapt_progress_probe(struct supervised_instance *it, bool has_ot
 {
     struct supervised_progress *progress = &it->progress;
     const struct probe_request *request = progress->probe.request;
-    if (request != NULL && request->kind == LIFECYCLE_METHOD_GET && !progress->skips_handlers &&
+    if (request != NULL && request->kind == LIFECYCLE_METHOD_GET && !request->skips_handlers &&
         !progress->has_ever_responded && (progress->is_probe_routine || has_other_response) &&
         supervised_loop_time(it) >= progress->probe.attempts.started_at + PROGRESS_IGNORED_AFTER) {
         progress->skips_handlers = true;
-        cancel_probe(&progress->probe);
+        if (!has_other_response) {
+            cancel_probe(&progress->probe); /* the next probe must arrive before a verdict */
+        }
     }
 }
 
