@@ -142,6 +142,18 @@ def the_cluster_undoes_a_copy_from_an_archive_whose_command_was_killed() -> None
     check(read(site) == ["newer", "newer"], read(site))
 
 
+def a_command_that_waits_for_a_lock_ends_on_a_signal() -> None:
+    site = shop()
+    site.sh("mkfifo blocked && { flotilla volume restore shop-files - --yes <>blocked >/dev/null 2>&1 & echo $! >holder; }")
+    wait_until("the copy has begun", lambda: "copying" in json.dumps(site.api("/v1/fleet/volumes")), 120, 0.1)
+    site.sh(": >output; { flotilla volume backup shop-files files.tar --stop & echo $! >pid; wait $!; echo ended; } >output 2>&1 &")
+    await_output(site, "Waiting for the restore")
+    site.sh("kill $(cat pid)")
+    await_output(site, "ended")
+    site.sh("kill -9 $(cat holder) && ! ls files.tar*")
+    run_in(site, "shop/db", "true")
+
+
 def a_backup_is_restored_beside_the_original() -> None:
     site = shop()
     write(site, "newer")
@@ -253,7 +265,8 @@ if __name__ == "__main__":
     with stack:
         code = run_cases([a_service_is_restored_with_all_its_volumes_and_the_restore_can_be_undone, a_removed_volume_comes_back_until_it_is_purged,
                           a_killed_restore_is_run_again_and_starts_the_service, the_cluster_undoes_a_restore_whose_command_was_killed,
-                          the_cluster_undoes_a_copy_from_an_archive_whose_command_was_killed, a_backup_is_restored_beside_the_original,
+                          the_cluster_undoes_a_copy_from_an_archive_whose_command_was_killed, a_command_that_waits_for_a_lock_ends_on_a_signal,
+                          a_backup_is_restored_beside_the_original,
                           a_file_a_directory_or_a_dump_is_fetched_alone, a_stream_or_a_secret_is_restored_alone,
                           a_restore_says_why_the_service_does_not_start, a_renamed_volume_or_project_does_not_start_empty_without_a_warning,
                           a_dump_waits_for_the_final_server_and_loads_despite_initialization_scripts, kept_data_gives_way_to_a_restore_oldest_first])

@@ -127,9 +127,9 @@ static int lock_volumes(struct volume_copy *c)
     return code == CLIENT_OK ? refresh_volume_list(c) : code;
 }
 
+/* The caller has locked the volumes, before any signal was caught: Ctrl-C must end that wait. */
 static int stop_services(struct volume_copy *c)
 {
-    CLIENT_TRY(lock_volumes(c));
     catch_interrupts();
     for (size_t i = 0; i < c->count && !fleet_options(c->work)->stop; i++) {
         JSON_IN_FOREACH (service, json_object_get(volume_named_by_argument(c, i), "services")) {
@@ -398,6 +398,7 @@ static int back_up_volume(struct volume_copy *c)
     const json_t *volume = NULL;
     CLIENT_TRY(cli_volume_find_or_fail(c->work, c->answer, c->work->words.at[0], &volume));
     CLIENT_TRY(check_node_has_volume_directory(c, volume, client_number(volume, "node_id")));
+    CLIENT_TRY(fleet_options(c->work)->stop ? lock_volumes(c) : CLIENT_OK);
     return strcmp(path, "-") == 0 ? download_volume_to_fd(c, STDOUT_FILENO)
                                   : download_volume_to_file(c, path);
 }
@@ -450,6 +451,7 @@ static int restore_from_fd(struct volume_copy *c, int from)
                                work->words.at[0]));
     }
     CLIENT_TRY(volume == NULL ? volume_seed_prepare_nodes(work) : CLIENT_OK);
+    CLIENT_TRY(lock_volumes(c));
     CLIENT_TRY(stop_services(c));
     CLIENT_TRY(reserve_target_directory(c, 0));
     c->is_consistent = true;
@@ -542,6 +544,7 @@ static int move_volumes(struct volume_copy *c)
         return CLIENT_OK;
     }
     CLIENT_TRY(cli_confirm(work, "Stop the services, and move their data to %s?", node));
+    CLIENT_TRY(lock_volumes(c));
     CLIENT_TRY(stop_services(c));
     for (size_t i = 0; i < c->count; i++) {
         const bool is_there = client_number(volume_named_by_argument(c, i), "node_id") == c->node;

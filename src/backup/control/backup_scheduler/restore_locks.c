@@ -14,6 +14,8 @@
 #include <sys/socket.h>
 #include <unistd.h>
 
+#define RECORD_WAIT CLK_S(15)
+
 enum {
     /* Longer than TUNNEL_SILENCE, after which a node closes the tunnels of a lost client. */
     HOLDER_LOST_MS = 20 * 1000
@@ -22,10 +24,10 @@ enum {
 struct restore_lock {
     struct list link;
     struct restore_locks *locks;
-    struct tunnel *tunnel;
     int fd;
-    bool is_granted;
-    size_t len; /* 0 after the lock has been denied */
+    clk_ns deadline; /* for recording the lock */
+    bool has_verdict;
+    size_t len;
     uint8_t names[];
 };
 
@@ -79,7 +81,7 @@ static enum err open_lock(struct tunnel_handler *handler, const struct tunnel_re
     }
     struct restore_lock *lock = mem_alloc(sizeof(*lock) + names.len);
     lock->locks = locks;
-    lock->tunnel = request->tunnel;
+    lock->deadline = loop_now(locks->controller->loop) + RECORD_WAIT;
     lock->fd = pair[1];
     lock->len = names.len;
     bytes_copy(lock->names, names);
@@ -89,18 +91,16 @@ static enum err open_lock(struct tunnel_handler *handler, const struct tunnel_re
     return ERR_OK;
 }
 
-/* Responds to the clients that wait for their lock. A client that is denied tries again. */
-static void grant_or_deny_new_locks(struct restore_locks *locks, bool grants)
+/* Responds to the clients that wait for their lock, if it is recorded or they have waited too long.
+ * A failed send means that the tunnel is about to close. */
+static void send_verdicts(struct restore_locks *locks, bool are_recorded)
 {
+    const uint8_t verdict = are_recorded ? RESTORE_LOCK_GRANTED : RESTORE_LOCK_NOT_RECORDED;
     LIST_FOREACH_ENTRY (struct restore_lock, lock, &locks->held, link) {
-        if (lock->is_granted || lock->len == 0) {
-            continue;
-        }
-        lock->is_granted = grants && send(lock->fd, "", 1, MSG_NOSIGNAL) == 1;
-        if (!lock->is_granted) {
-            lock->len = 0;
-            (void)shutdown(lock->fd, SHUT_WR);
-            tunnel_set_result(lock->tunnel, ERR_OK, "");
+        if (!lock->has_verdict &&
+            (are_recorded || loop_now(locks->controller->loop) >= lock->deadline)) {
+            lock->has_verdict = true;
+            (void)send(lock->fd, &verdict, 1, MSG_NOSIGNAL);
         }
     }
 }
@@ -108,11 +108,11 @@ static void grant_or_deny_new_locks(struct restore_locks *locks, bool grants)
 /* ---- the record and the recovery ------------------------------------------------------------- */
 
 /* A new leader may have been down or partitioned itself, so earlier silence proves nothing. */
-static bool is_node_lost(const struct restore_node_view *view, uint32_t node)
+static bool is_node_lost(const struct restore_view *view, uint32_t node)
 {
     const struct restore_locks *locks = CONTAINER_OF_CONST(view, struct restore_locks, view);
     const struct controller *controller = locks->controller;
-    return node != node_config(controller->node)->id &&
+    return node != view->node &&
            loop_suspicion_now(controller->loop) > locks->leads_since + CLK_MS(HOLDER_LOST_MS) &&
            node_peer_suspicion_ms(controller->edge, (raft_node_id)node) > HOLDER_LOST_MS;
 }
@@ -125,10 +125,9 @@ static enum err plan_step(void *context, struct table_txn *txn)
     LIST_FOREACH_ENTRY (struct restore_lock, lock, &locks->held, link) {
         TRY(buf_append(&held, bytes_of(lock->names, lock->len)));
     }
-    TRY(restore_plan_lock_record(txn, node_config(locks->controller->node)->id, buf_bytes(&held),
-                                 &locks->step, &is_recorded));
+    TRY(restore_plan_lock_record(txn, &locks->view, buf_bytes(&held), &locks->step, &is_recorded));
     if (is_recorded) {
-        grant_or_deny_new_locks(locks, true);
+        send_verdicts(locks, true);
     }
     return locks->step.kind == 0 && locks->leads_since != 0
                ? restore_plan_recovery(txn, &locks->view, &locks->step)
@@ -141,8 +140,7 @@ static void on_step_done(struct node_proposal *proposal, enum err err,
     struct restore_locks *locks = CONTAINER_OF(proposal, struct restore_locks, proposal);
     locks->is_proposing = false;
     if (err != ERR_OK || result->verdict.err != ERR_OK) {
-        grant_or_deny_new_locks(locks, false);
-        return;
+        return; /* the next tick tries again */
     }
     if (locks->step.started_service[0] != '\0') {
         log_event(LOG_VOLUME_COPY_INTERRUPTED, "service=%s", locks->step.started_service);
@@ -161,34 +159,38 @@ void restore_locks_tick(struct restore_locks *locks)
     }
     /* A node of an older version holds locks without a record, so they would seem abandoned. */
     if (node_level(controller->node) < LEVEL_SIXTH) {
-        grant_or_deny_new_locks(locks, true);
+        send_verdicts(locks, true);
         return;
     }
+    send_verdicts(locks, false);
     if (locks->is_proposing) {
         return;
     }
+    if (locks->view.cluster == 0) {
+        struct node_status *status = mem_alloc(sizeof(*status));
+        node_status_get(controller->edge, status);
+        locks->view.cluster = status->cluster_id;
+        mem_free(status);
+    }
     locks->step = (struct restore_step){0};
     buf_init(&locks->step.body, RESTORE_STEP_MAX);
-    enum err err = node_peek(controller->edge, 0, plan_step, locks);
-    if (err == ERR_OK && locks->step.kind != 0) {
-        err = node_propose(controller->edge, &call, locks->step.kind, buf_bytes(&locks->step.body),
-                           &locks->proposal);
-        locks->is_proposing = err == ERR_OK;
-    }
+    locks->is_proposing = locks->view.cluster != 0 &&
+                          node_peek(controller->edge, 0, plan_step, locks) == ERR_OK &&
+                          locks->step.kind != 0 &&
+                          node_propose(controller->edge, &call, locks->step.kind,
+                                       buf_bytes(&locks->step.body), &locks->proposal) == ERR_OK;
     buf_done(&locks->step.body);
-    if (err != ERR_OK) {
-        grant_or_deny_new_locks(locks, false);
-    }
 }
 
 void restore_locks_open(struct restore_locks *locks, struct controller *controller,
                         struct tunnel_controller *tunnels)
 {
-    *locks = (struct restore_locks){.handler = {.kind = RESTORE_LOCK_TUNNEL, .open = open_lock},
-                                    .controller = controller,
-                                    .tunnels = tunnels,
-                                    .proposal = {.done = on_step_done},
-                                    .view = {.is_lost = is_node_lost}};
+    *locks = (struct restore_locks){
+        .handler = {.kind = RESTORE_LOCK_TUNNEL, .open = open_lock},
+        .controller = controller,
+        .tunnels = tunnels,
+        .proposal = {.done = on_step_done},
+        .view = {.node = node_config(controller->node)->id, .is_lost = is_node_lost}};
     list_init(&locks->held);
     tunnel_handler_add(tunnels, &locks->handler);
 }

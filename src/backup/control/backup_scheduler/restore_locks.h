@@ -2,8 +2,8 @@
  * also show whether such a command is still alive (restore_recovery.h).
  *
  * The argument of a RESTORE_LOCK_TUNNEL is names of volumes, each of which ends with a zero byte.
- * If no other tunnel holds any of them, the node records the lock and sends one byte. The tunnel
- * then holds the names until it is closed. Otherwise the stream ends without a byte. */
+ * If another tunnel holds any of them, the stream ends at once. Otherwise the node tries to record
+ * the lock, and sends its verdict as one byte. A granted lock lasts until its tunnel is closed. */
 #ifndef BACKUP_SCHEDULER_RESTORE_LOCKS_H
 #define BACKUP_SCHEDULER_RESTORE_LOCKS_H
 
@@ -12,6 +12,11 @@
 #include "tunnel/tunnel.h"
 
 #define RESTORE_LOCK_TUNNEL "restore-lock"
+
+enum restore_lock_verdict {
+    RESTORE_LOCK_GRANTED,
+    RESTORE_LOCK_NOT_RECORDED /* for example, because the node has no leader */
+};
 
 /* All fields are private. */
 struct restore_locks {
@@ -23,7 +28,7 @@ struct restore_locks {
     struct node_proposal proposal;
     bool is_proposing;
     struct restore_step step;
-    struct restore_node_view view;
+    struct restore_view view;
     clk_ns leads_since; /* on the suspicion clock; 0 if this node is not the leader */
 };
 

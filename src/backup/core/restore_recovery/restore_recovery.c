@@ -141,22 +141,25 @@ static bool has_leftovers(const struct leftovers *found)
 
 struct lock_record {
     struct bytes stored; /* empty if there is no record */
+    uint64_t cluster;
     struct bytes held;
     struct bytes released;
 };
 
-/* A missing or malformed record has no names. */
-static enum err read_record(struct table_txn *txn, struct bytes key, struct lock_record *ret_record)
+/* A record has no names if it is missing, malformed or from another cluster. */
+static enum err read_record(struct table_txn *txn, struct bytes key, uint64_t cluster,
+                            struct lock_record *ret_record)
 {
     struct bytes stored = {NULL, 0};
     TRY(err_ignore(setting_text(txn, key, &stored), ERR_NOT_FOUND));
     struct reader r = reader_of(stored);
     const uint8_t version = read_u8(&r);
+    const uint64_t writer = read_u64(&r);
     const struct bytes held = read_blob(&r, SETTING_LARGE_MAX);
     const struct bytes released = read_blob(&r, SETTING_LARGE_MAX);
-    *ret_record = reader_ok(&r) && version == RECORD_VERSION
-                      ? (struct lock_record){stored, held, released}
-                      : (struct lock_record){.stored = stored};
+    *ret_record = reader_ok(&r) && version == RECORD_VERSION && writer == cluster
+                      ? (struct lock_record){stored, cluster, held, released}
+                      : (struct lock_record){.stored = stored, .cluster = cluster};
     return ERR_OK;
 }
 
@@ -169,6 +172,7 @@ static enum err plan_record_change(struct bytes key, const struct lock_record *o
     BUF_LOCAL(value, SIZE_MAX);
     struct writer w = writer_of(&value);
     write_u8(&w, RECORD_VERSION);
+    write_u64(&w, old->cluster);
     write_blob(&w, held);
     write_blob(&w, released);
     TRY(w.err);
@@ -179,15 +183,16 @@ static enum err plan_record_change(struct bytes key, const struct lock_record *o
     return ERR_OK;
 }
 
-enum err restore_plan_lock_record(struct table_txn *txn, uint32_t node, struct bytes held,
-                                  struct restore_step *step, bool *ret_is_recorded)
+enum err restore_plan_lock_record(struct table_txn *txn, const struct restore_view *view,
+                                  struct bytes held, struct restore_step *step,
+                                  bool *ret_is_recorded)
 {
     struct lock_record old;
     struct leftovers found;
     BUF_LOCAL(key, SETTING_NAME_MAX);
     BUF_LOCAL(released, SIZE_MAX);
-    TRY(buf_printf(&key, RECORD_PREFIX "%u", node));
-    TRY(read_record(txn, buf_bytes(&key), &old));
+    TRY(buf_printf(&key, RECORD_PREFIX "%u", view->node));
+    TRY(read_record(txn, buf_bytes(&key), view->cluster, &old));
     TRY(add_names(&released, old.released, held));
     TRY(find_leftovers(txn, buf_bytes(&released), BYTES_LITERAL(""), &found));
     if (!has_leftovers(&found)) {
@@ -205,7 +210,7 @@ enum err restore_plan_lock_record(struct table_txn *txn, uint32_t node, struct b
 
 struct record_walk {
     struct table_txn *txn;
-    const struct restore_node_view *view;
+    const struct restore_view *view;
     struct buf *held;
     struct buf *released;
     struct buf *busy_services;
@@ -219,7 +224,7 @@ static enum err collect_names(void *context, struct bytes key, struct bytes row)
     uint64_t node = 0;
     (void)row;
     TRY(text_parse_u64(bytes_from(key, strlen(RECORD_PREFIX)), &node));
-    TRY(read_record(walk->txn, key, &record));
+    TRY(read_record(walk->txn, key, walk->view->cluster, &record));
     const bool is_lost = walk->view->is_lost(walk->view, (uint32_t)node);
     if (is_lost) {
         walk->key_of_lost_node = key;
@@ -238,7 +243,7 @@ static enum err collect_busy_service(void *context, const struct fleet_service_v
 
 /* The order is that of a command that has failed: a directory is discarded only after its loader
  * has ended, and a service starts last, so that it never runs beside its loader. */
-static enum err plan_cleanup(const struct leftovers *found, const struct restore_node_view *view,
+static enum err plan_cleanup(const struct leftovers *found, const struct restore_view *view,
                              struct restore_step *step)
 {
     if (found->loader.len > 0) {
@@ -257,7 +262,7 @@ static enum err plan_cleanup(const struct leftovers *found, const struct restore
     return ERR_OK;
 }
 
-enum err restore_plan_recovery(struct table_txn *txn, const struct restore_node_view *view,
+enum err restore_plan_recovery(struct table_txn *txn, const struct restore_view *view,
                                struct restore_step *step)
 {
     struct leftovers found;

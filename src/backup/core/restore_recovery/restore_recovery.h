@@ -4,7 +4,7 @@
  * Such a command locks its volumes on up to three nodes (restore_locks.h). Each node keeps a record
  * of its locks in a setting, which no other reachable node writes:
  *
- *   version u8 = 1 | held names blob | released names blob
+ *   version u8 = 1 | cluster ID u64 | held names blob | released names blob
  *
  * A volume is *abandoned* if some record names it, and no reachable node holds it. The leader then
  * removes the volume's loader, discards its unfinished directory, and starts the services that the
@@ -15,6 +15,8 @@
  *   2. A name leaves a record only after it has been recorded as released. The node has then
  *      applied everything that the command did while it had the lock.
  *   3. A service that an operator has stopped stays stopped, and so does one with a locked volume.
+ *   4. A cluster that was restored from a backup ignores the records in that backup, because its
+ *      own restore stops services and fills directories without locks.
  *
  * In a list of names, each name ends with a zero byte. */
 #ifndef RESTORE_RECOVERY_RESTORE_RECOVERY_H
@@ -37,23 +39,24 @@ struct restore_step {
     char started_service[MANIFEST_NAME_MAX + 1]; /* "" unless the command starts a service */
 };
 
-/* The leader's view of the other nodes. */
-struct restore_node_view {
-    bool (*is_lost)(const struct restore_node_view *view, uint32_t node);
+/* What a node knows besides the tables. */
+struct restore_view {
+    uint64_t cluster;
+    uint32_t node;
+    bool (*is_lost)(const struct restore_view *view, uint32_t node); /* only on the leader */
 };
 
 /* True if the two lists have a name in common. */
 bool restore_names_overlap(struct bytes names, struct bytes others);
 
-/* Plans the next change of the record of `node`, whose locks have the names `held`. Sets
+/* Plans the next change of the node's own record, whose locks have the names `held`. Sets
  * `*ret_is_recorded` if the record has those names already. ERR_TOO_LARGE: they do not fit. */
-ERR_CHECKED enum err restore_plan_lock_record(struct table_txn *txn, uint32_t node,
-                                              struct bytes held, struct restore_step *step,
-                                              bool *ret_is_recorded);
+ERR_CHECKED enum err restore_plan_lock_record(struct table_txn *txn,
+                                              const struct restore_view *view, struct bytes held,
+                                              struct restore_step *step, bool *ret_is_recorded);
 /* Plans the leader's next step for the abandoned volumes. When none is left, removes the records of
  * lost nodes. */
-ERR_CHECKED enum err restore_plan_recovery(struct table_txn *txn,
-                                           const struct restore_node_view *view,
+ERR_CHECKED enum err restore_plan_recovery(struct table_txn *txn, const struct restore_view *view,
                                            struct restore_step *step);
 
 #endif

@@ -25,7 +25,9 @@ enum restore_stage {
     STAGE_COUNT
 };
 
-static bool is_lost(const struct restore_node_view *view, uint32_t node)
+static uint64_t cluster = 1;
+
+static bool is_lost(const struct restore_view *view, uint32_t node)
 {
     (void)view;
     return s.cut_ms[node - 1] != 0;
@@ -47,7 +49,8 @@ static bool record_locks(uint32_t node, struct bytes held)
     struct restore_step step = {0};
     bool is_recorded = false;
     buf_init(&step.body, RESTORE_STEP_MAX);
-    OK(restore_plan_lock_record(&s.w->txn, node, held, &step, &is_recorded));
+    OK(restore_plan_lock_record(&s.w->txn, &(struct restore_view){cluster, node, NULL}, held, &step,
+                                &is_recorded));
     assert_true(is_recorded || step.kind != 0);
     return run_step(&step);
 }
@@ -57,7 +60,7 @@ static bool recover(void)
 {
     struct restore_step step = {0};
     buf_init(&step.body, RESTORE_STEP_MAX);
-    OK(restore_plan_recovery(&s.w->txn, &(struct restore_node_view){is_lost}, &step));
+    OK(restore_plan_recovery(&s.w->txn, &(struct restore_view){cluster, 1, is_lost}, &step));
     return run_step(&step);
 }
 
@@ -181,6 +184,16 @@ static void a_service_stays_stopped_while_another_of_its_volumes_is_locked(void 
     assert_serving(1, 1, 0, 0);
 }
 
+static void a_restored_cluster_ignores_the_locks_in_its_backup(void **state)
+{
+    (void)state;
+    restore_until(STAGED);
+    cluster++;
+    settle();
+    assert_serving(1, 0, 0, 0);
+    assert_int_equal(read_row(DATA, FLEET_VOLUME, 0).volume.next.id, NEW_DIRECTORY);
+}
+
 /* A client of an older version stops services without a lock. */
 static void an_ended_restore_is_forgotten_even_if_its_node_is_lost(void **state)
 {
@@ -201,6 +214,7 @@ int main(void)
         STORY(a_directory_is_not_discarded_while_its_loader_runs),
         STORY(a_service_that_an_operator_has_stopped_stays_stopped),
         STORY(a_service_stays_stopped_while_another_of_its_volumes_is_locked),
+        STORY(a_restored_cluster_ignores_the_locks_in_its_backup),
         STORY(an_ended_restore_is_forgotten_even_if_its_node_is_lost),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
