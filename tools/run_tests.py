@@ -504,6 +504,8 @@ def main():
     plan = plans.choose(args)
     # Without this, ccache runs the preprocessor once more for each file that it does not have.
     os.environ.setdefault("CCACHE_DEPEND", "1")
+    # Debug information names the build directory, so a fresh clone in another place would otherwise find nothing in the cache.
+    os.environ.setdefault("CCACHE_NOHASHDIR", "1")
     started = time.monotonic()
     say(f"seed of the random runs: {args.seed} (repeat with ./test --seed {args.seed})")
     cases = run_changed(args, started) if args.changed else run_planned(plan, args.seed)
