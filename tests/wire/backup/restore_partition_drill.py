@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""A restore while the volume's machine is cut off but still running. `make check-backups` runs it.
+"""Restores while a machine is cut off but still running. `make check-backups` runs them.
 
 Usage: restore_partition_drill.py PROGRAM. Needs root.
 """
@@ -39,7 +39,24 @@ def the_old_machine_must_be_off_and_stops_its_instance_when_it_returns() -> None
         wait_until("the removed node stops its instance", lambda: "7777" not in third.sh("ps ax"), 60, 0.2)
 
 
+def the_cluster_undoes_a_restore_whose_machine_is_cut_off() -> None:
+    with Machines(3, kind=Site) as machines:
+        first, second, _ = machines.all
+        form_cluster(machines.all)
+        first.create_repository()
+        deploy(first, name="db", listen="none", volumes=["rows"], run="exec sleep 7777", place={"require": ["node=n2"]},
+               backup={"dump": 'cat "$VOLUME_ROWS/rows"', "restore": 'cat >"$VOLUME_ROWS/rows"; sleep 9999', "covers": "."})
+        first.flotilla(f"exec db -- sh -c 'echo saved >$VOLUME_ROWS/rows' && flotilla offsite backup {KEY}")
+        first.flotilla("exec db -- sh -c 'echo newer >$VOLUME_ROWS/rows'")
+        first.sh(f"flotilla backups restore db --key {KEY} --yes >/dev/null 2>&1 &")
+        wait_until("the dump is being loaded", lambda: "sleep 9999" in second.sh("ps ax"), 120, 0.2)
+        run("ip", "link", "set", "v1", "nomaster")
+        wait_until("the service has its old data", lambda: second.flotilla("exec /db -- sh -c 'cat $VOLUME_ROWS/rows'", None) == "newer\n", 120, 0.5)
+        check("restoring-db" not in second.flotilla("ps"), "the loader is still there")
+
+
 if __name__ == "__main__":
     if missing_requirement():
         skip_all(missing_requirement())
-    sys.exit(run_cases([the_old_machine_must_be_off_and_stops_its_instance_when_it_returns]))
+    sys.exit(run_cases([the_old_machine_must_be_off_and_stops_its_instance_when_it_returns,
+                        the_cluster_undoes_a_restore_whose_machine_is_cut_off]))
