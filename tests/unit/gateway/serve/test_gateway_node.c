@@ -9,6 +9,7 @@
 #include "node_hooks_test.h"
 #include "node_test.h"
 #include "registry/registry.h"
+#include "test_port.h"
 
 #include <semaphore.h>
 #include <signal.h>
@@ -250,8 +251,9 @@ static void world_open(void)
     assert_int_equal(net_local_addr(world.origin, &world.origin_addr), ERR_OK);
     start_node();
     assert_int_equal(load_report_start(world.node, NULL, &world.gauges), ERR_OK);
-    const struct gateway_cfg cfg = {
-        .addr = any, .log_fd = -1, .deployments = fleet_gateway_source(world.gauges)};
+    const struct gateway_cfg cfg = {.addr = net_addr_with_port(&any, test_port()),
+                                    .log_fd = -1,
+                                    .deployments = fleet_gateway_source(world.gauges)};
     if (gateway_start(world.node, &cfg, &world.gateway, &note) != ERR_OK) {
         fail_msg("%s", note.text);
     }
