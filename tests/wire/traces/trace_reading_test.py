@@ -12,9 +12,10 @@ import urllib.parse
 from typing import Any
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / "lib"))
+import child  # noqa: E402
 import zipkin_sample  # noqa: E402
 from console_rig import World  # noqa: E402
-from rig import ask, check, free_ports, run_cases, server_error, until_accepted, wait_until  # noqa: E402
+from rig import Failure, ask, check, free_ports, run_cases, server_error, until_accepted, wait_until  # noqa: E402
 from zipkin_sample import BROWSE, CHECKOUT, ORPHANED  # noqa: E402
 
 START_US = time.time_ns() // 1000 - 60_000_000
@@ -36,7 +37,16 @@ def edges(**conditions: Any) -> dict[tuple[str, str], dict[str, Any]]:
 
 def command(line: str) -> str:
     """Waits for a complete result. Exit code 4 marks a partial one, which a node that is slow to respond causes."""
-    return wait_until(f"a complete result of {line}", lambda: world.shell(f'out=$({line}) && echo "$out" || [ $? = 4 ]'), 60, 0.5)
+    def attempt() -> str:
+        try:
+            return str(world.shell(f'out=$({line}) && echo "$out" || [ $? = 4 ]'))
+        except Failure as failure:
+            if not child.IS_THREAD_CHECKED or "query timed out" not in str(failure):
+                raise
+            print(f"# {line} has timed out under ThreadSanitizer, and is repeated")
+            return ""
+
+    return wait_until(f"a complete result of {line}", attempt, 60, 0.5)
 
 
 def a_trace_is_assembled_from_all_nodes_with_its_log_lines() -> None:
