@@ -93,6 +93,7 @@ class Subject:
     def __init__(self, program: pathlib.Path, root: pathlib.Path, version: str, stack: contextlib.ExitStack):
         self.program, self.root, self.version, self.stack = program.resolve(), root, version, stack
         self.home = pathlib.Path(stack.enter_context(tempfile.TemporaryDirectory()))
+        self.exported: dict[str, tuple[str, set[str]]] = {}
 
     @property
     def source(self) -> Source:
@@ -138,16 +139,18 @@ class Subject:
                 message = link.request(*rest.split(" ", 1))
             return "reply", documents(message.data.decode())
         answer = self.request(listener, *rest.split(" ", 2))
+        if listener.startswith("gateway:"):
+            self.metrics()  # A later request deregisters the instance, which ends its series.
         return f"{answer.status} {answer.headers.get('X-Flotilla-Reason', '')}".strip(), documents(answer.text())
 
     def metrics(self) -> dict[str, tuple[str, set[str]]]:
-        """The type and the label names of each exported metric that has a series."""
+        """The type and the label names of each metric that has had a series, now or at an earlier call."""
         text = self.request("http", "GET", "/metrics").text()
-        types, found = dict(re.findall(r"^# TYPE (\w+) (\w+)", text, re.M)), {}
+        types = dict(re.findall(r"^# TYPE (\w+) (\w+)", text, re.M))
         for name, labels in re.findall(r"^(\w+)(\{.*\})? \S+$", text, re.M):
             name = name if name in types else name.rpartition("_")[0]
-            found.setdefault(name, (types.get(name, "untyped"), set()))[1].update(re.findall(r'[{,](\w+)="', labels))
-        return found
+            self.exported.setdefault(name, (types.get(name, "untyped"), set()))[1].update(re.findall(r'[{,](\w+)="', labels))
+        return self.exported
 
     def events(self) -> dict[str, set[str]]:
         """The keys of each event in the node's log."""
