@@ -1,5 +1,6 @@
 {{name}}:
   image: {{program}}:{{version}}
+  pull: missing
   port: 3306
   protocol: tcp
   volumes: ['{{name}}-data:/var/lib/mysql']

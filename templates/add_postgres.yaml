@@ -1,5 +1,6 @@
 {{name}}:
   image: postgres:{{version}}
+  pull: missing
   port: 5432
   protocol: tcp
   volumes: ['{{name}}-data:/var/lib/postgresql']

@@ -1,6 +1,7 @@
 # HAProxy forwards connections to the primary among {{name}}-a, {{name}}-b and {{name}}-c.
 {{name}}:
   image: haproxy:3.2-alpine
+  pull: missing
   port: 5432
   protocol: tcp
   scale: 3
@@ -48,6 +49,7 @@
 # The backups of this member's volume have the whole database. While this member is down, another one takes the dump.
 {{name}}-a: &{{name}}-member
   image: ghcr.io/zalando/spilo-17:4.0-p3
+  pull: missing
   port: 5432
   expose: [8008]
   protocol: tcp

@@ -1,5 +1,6 @@
 {{name}}:
   image: redis:{{version}}
+  pull: missing
   port: 6379
   protocol: tcp
   volumes: ['{{name}}-data:/data']

@@ -114,8 +114,8 @@ def accepted_keys(root):
     schema = (root / "src/fleet/core/manifest/manifest_schema.c").read_text()
     shapes = dict(re.findall(r"struct shape_field (\w*?)_?FIELDS\[\] = \{(.*?)\n\};", schema, re.S))
     shape_names = dict(re.findall(r"struct shape (\w+) = SHAPE_OF\((\w+)_FIELDS\)", schema))
-    keys = dict.fromkeys(re.findall(r'(?:remove_mapping_key|extract_string_list)\(\w+, "(\w+)"',
-                                    (root / "src/fleet/lib/service_file/doc_services.c").read_text()), 0)
+    keys = dict.fromkeys(re.findall(r'(?:doc_remove_key|extract_string_list)\(\w+, "(\w+)"',
+                                    "".join((root / "src/fleet/lib/service_file" / name).read_text() for name in ("doc_services.c", "doc_database.c"))), 0)
 
     def add(shape, prefix, least):
         for row in shapes[shape].split("\n    {")[1:]:

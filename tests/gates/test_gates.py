@@ -45,7 +45,8 @@ LIMITS = header("mem/size.h", "\nenum {\n    MEM_PAGE = 1 << 10,\n    /* Limit (
 
 # The real sources of the service file's reference, which the cases of the pages gate change.
 KEYS_HELP, SCHEMA = "src/fleet/cli/fleet_cli/cli_service_file_help.c", "src/fleet/core/manifest/manifest_schema.c"
-KEYS = {name: (REPOSITORY / name).read_text() for name in (KEYS_HELP, SCHEMA, "src/fleet/lib/service_file/doc_services.c", "docs/reference/service-file.md")}
+KEYS = {name: (REPOSITORY / name).read_text() for name in (KEYS_HELP, SCHEMA, "src/fleet/lib/service_file/doc_services.c",
+                                                      "src/fleet/lib/service_file/doc_database.c", "docs/reference/service-file.md")}
 
 GOOD = {
     "src/base/mem/size.h": LIMITS,

@@ -4,6 +4,7 @@
 #include "backup_script/backup_script.h"
 #include "bytes/buf_local.h"
 #include "file/file.h"
+#include "recipe/recipe.h"
 
 enum {
     DUMP_HEAD_BYTES = 512 /* a compressed stream without data is shorter */
@@ -33,6 +34,23 @@ static const char *wrap_pipelines(struct offsite_command_context *o, const char 
     return offsite_sprintf(o, "%.*s", BYTES_PRINT(buf_bytes(&wrapped)));
 }
 
+/* The shell splits the arguments into words. A recipe's script checks its own pipelines. */
+static struct offsite_child_process_spec recipe_command_spec(struct offsite_command_context *o,
+                                                             const char *service,
+                                                             const struct recipe_command *command)
+{
+    const struct recipe_file *file = recipe_find_file(command->recipe, ".sh");
+    const char *script =
+        file != NULL ? (const char *)file->content.data
+                     : "echo 'This version of Flotilla does not have the recipe.' >&2; exit 1";
+    return offsite_flotilla_child_spec(
+        o,
+        OFFSITE_ARGS(
+            "exec", service, "--", "/bin/sh", "-c",
+            offsite_sprintf(o, "set -- %.*s; %s", BYTES_PRINT(command->arguments), script)),
+        true);
+}
+
 struct offsite_child_process_spec offsite_service_command_spec(struct offsite_command_context *o,
                                                                const char *service,
                                                                const char *command,
@@ -40,6 +58,10 @@ struct offsite_child_process_spec offsite_service_command_spec(struct offsite_co
 {
     /* Without the slash, the name is ambiguous if several projects have it. */
     const char *exact = offsite_sprintf(o, "/%s", service);
+    struct recipe_command recipe;
+    if (recipe_parse_command(bytes_of_str(command), &recipe)) {
+        return recipe_command_spec(o, exact, &recipe);
+    }
     const char *checked = stages != OFFSITE_NO_STAGES && strchr(command, '|') != NULL
                               ? wrap_pipelines(o, service, command, stages)
                               : NULL;

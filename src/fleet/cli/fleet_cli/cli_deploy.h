@@ -26,6 +26,7 @@ struct deploy_service_definition {
     struct manifest manifest;
     const struct doc *generated_secrets; /* see struct doc_service */
     const struct doc *migrations;        /* likewise */
+    struct bytes database;               /* likewise */
     bool is_database;                    /* has `provides` */
     const bool *after;              /* by index in the file: this service waits for that service */
     bool is_plain;                  /* the file's own text describes the service to a node */

@@ -366,7 +366,9 @@ int cli_deploy_reuse_releases(struct deploy_command *d)
     code = code == CLIENT_OK ? fetch_serving_deployment(&source, project) : code;
     json_decref(project);
     for (size_t i = 0; i < d->count && code == CLIENT_OK; i++) {
-        code = d->services[i].is_chosen ? reuse_release(&source, &d->services[i]) : CLIENT_OK;
+        /* A database keeps its own image, because another one would restart it. */
+        const bool is_promoted = d->services[i].is_chosen && d->services[i].database.len == 0;
+        code = is_promoted ? reuse_release(&source, &d->services[i]) : CLIENT_OK;
     }
     const unsigned number = cli_fleet_uint_field(source.deployment, "number");
     const bool must_wait = cli_deploy_has_edition(d) && !options->dry_run &&

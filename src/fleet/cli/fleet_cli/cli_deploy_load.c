@@ -202,6 +202,7 @@ static void init_service_definition(const struct deploy_command *d, const struct
     s->manifest = read->manifest;
     s->generated_secrets = read->generated_secrets;
     s->migrations = read->migrations;
+    s->database = read->database;
     s->is_database = read->provides != NULL;
     s->after = read->after;
     s->is_plain = read->is_plain;
@@ -243,7 +244,9 @@ static int select_services_by_only_flag(struct deploy_command *d, const char *on
             return cli_usage(d->work->call, "--only: %s has no service \"%.*s\"", d->path,
                              BYTES_PRINT(name));
         }
-        d->services[i].is_chosen = true;
+        for (struct deploy_service_definition *s = d->services; s < d->services + d->count; s++) {
+            s->is_chosen = s->is_chosen || s == &d->services[i] || bytes_eq(s->database, name);
+        }
     }
     return CLIENT_OK;
 }

@@ -4,6 +4,7 @@
  *   load and validate -> dry run on a node -> run `prepare`, upload files and images -> seed new
  *   volumes -> submit a deployment, or create the releases -> follow the rollouts */
 #include "cli_common/cli_project.h"
+#include "database_review/database_review.h"
 #include "fleet_cli/cli_deploy.h"
 #include "gateway_cli/gateway_cli.h"
 #include "level/level.h"
@@ -266,8 +267,23 @@ static int upload_service_image_and_files(const struct deploy_command *d,
                                                         : CLIENT_OK;
 }
 
+static int review_databases(const struct deploy_command *d)
+{
+    const struct manifest *all[DOC_SERVICES_MAX];
+    for (size_t i = 0; i < d->count; i++) {
+        all[i] = &d->services[i].manifest;
+    }
+    for (const struct deploy_service_definition *s = d->services; s < d->services + d->count; s++) {
+        if (s->is_chosen && s->database.len > 0) {
+            CLIENT_TRY(database_review(&s->work.client, &s->manifest, all, d->count));
+        }
+    }
+    return CLIENT_OK;
+}
+
 static int deploy_services(struct deploy_command *d)
 {
+    CLIENT_TRY(review_databases(d));
     CLIENT_TRY(cli_deploy_prepare_project(d));
     if (fleet_options(d->work)->dry_run && !d->is_recorded) {
         return client_fail(&d->work->client, CLIENT_FAILED,

@@ -66,6 +66,12 @@ static void add_release(const struct image *image, const char *service, const js
     }
 }
 
+static bool has_failed(const json_t *release)
+{
+    const char *phase = client_text(release, "phase");
+    return strcmp(phase, "failed") == 0 || strcmp(phase, "rolled_back") == 0;
+}
+
 json_t *image_list_candidates(const struct image *image, const struct image_name *name)
 {
     const char *own = image->request.service;
@@ -76,8 +82,13 @@ json_t *image_list_candidates(const struct image *image, const struct image_name
     (void)snprintf(target, sizeof(target), SERVICES "/%s", own);
     json_t *answer = try_get_json(image, target);
     const json_t *releases = json_object_get(answer, "releases");
-    for (size_t i = json_array_size(releases); i-- > 0;) {
-        add_release(image, own, json_array_get(releases, i), name, candidates);
+    for (int pass = 0; pass < 2; pass++) { /* the image that runs precedes one that has failed */
+        for (size_t i = json_array_size(releases); i-- > 0;) {
+            const json_t *release = json_array_get(releases, i);
+            if (has_failed(release) == (pass == 1)) {
+                add_release(image, own, release, name, candidates);
+            }
+        }
     }
     json_decref(answer);
     json_array_foreach(image->request.siblings, index, file)

@@ -386,9 +386,13 @@ static bool write_expanded_value(const struct launch_context *launch, uint32_t i
             part.kind == MANIFEST_ENV_SECRET
                 ? find_variable(&launch->variables, name_of_mask(index, rest.len, name))
                 : find_referenced(launch, part.text);
-        write_raw(w, found != NULL
-                         ? found->value
-                         : bytes_of(part.text.data - strlen("${"), part.text.len + strlen("${}")));
+        if (found == NULL) {
+            write_raw(w, bytes_of(part.text.data - strlen("${"), part.text.len + strlen("${}")));
+        } else if (!part.is_for_url) {
+            write_raw(w, found->value);
+        } else if (w->err == ERR_OK) {
+            w->err = text_percent_encode(found->value, "", w->to);
+        }
         is_secret = is_secret || (found != NULL && found->form != SHIM_PLAIN);
     }
     return is_secret;

@@ -74,6 +74,7 @@ static enum err visit_release_volumes(void *context, const struct fleet_row *row
             is_current && walk->is_paused,
             walk->manifest.backup.skip,
             manifest_volume_at(&walk->manifest, i).is_read_only,
+            i == 0 && manifest_archives_wal(&walk->manifest),
             walk->manifest.project,
             walk->manifest.place.replica_group,
             &walk->manifest};

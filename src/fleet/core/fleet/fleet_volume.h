@@ -100,6 +100,7 @@ struct fleet_service_volume_claim {
     bool is_paused;  /* a restore has stopped the service, and no command has changed it since */
     bool skips_backup; /* the release has backup.skip */
     bool is_read_only;
+    bool archives_wal; /* see manifest_archives_wal */
     struct bytes project;
     struct bytes replica_group;
     const struct manifest *manifest; /* of the release; valid only during the visit */

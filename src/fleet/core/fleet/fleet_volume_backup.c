@@ -16,8 +16,10 @@ static struct bytes setting_name(enum fleet_backup_result_kind kind, struct byte
                                  char dest[SETTING_NAME_MAX])
 {
     const struct bytes prefix = BYTES_LITERAL(FLEET_BACKUP_SETTING_PREFIX);
-    const struct bytes suffix =
-        bytes_of_str(kind == FLEET_BACKUP_TAKEN ? ".backup" : ".verification");
+    static const char *const SUFFIXES[] = {[FLEET_BACKUP_TAKEN] = ".backup",
+                                           [FLEET_BACKUP_VERIFIED] = ".verification",
+                                           [FLEET_BACKUP_ARCHIVED] = ".archive"};
+    const struct bytes suffix = bytes_of_str(SUFFIXES[kind]);
     const size_t len = prefix.len + 16;
     bytes_copy(dest, prefix);
     text_hex64(hash_bytes((struct hash_seed){0, 0}, volume), dest + prefix.len);
@@ -50,6 +52,11 @@ enum err fleet_backup_result_encode(enum fleet_backup_result_kind kind, struct b
     write_text(&w, result->backup);
     write_text(&w, result->result);
     write_text(&w, result->detail);
+    if (kind == FLEET_BACKUP_ARCHIVED) {
+        write_varint(&w, result->first_ms);
+        write_varint(&w, result->last_ms);
+        write_varint(&w, result->position);
+    }
     TRY(w.err);
     return setting_put_encode(setting_name(kind, volume, name), buf_bytes(&value), to);
 }
@@ -62,9 +69,10 @@ enum err fleet_backup_result_remove_encode(enum fleet_backup_result_kind kind, s
 }
 
 /* A malformed value is no result. */
-static struct fleet_backup_result decode_result(struct bytes value)
+static struct fleet_backup_result decode_result(enum fleet_backup_result_kind kind,
+                                                struct bytes value)
 {
-    struct fleet_backup_result result;
+    struct fleet_backup_result result = {0};
     struct reader r = reader_of(value);
     const uint8_t version = read_u8(&r);
     result.time_ms = read_varint(&r);
@@ -75,6 +83,11 @@ static struct fleet_backup_result decode_result(struct bytes value)
     result.backup = read_blob(&r, FLEET_BACKUP_TEXT_MAX);
     result.result = read_blob(&r, FLEET_BACKUP_TEXT_MAX);
     result.detail = read_blob(&r, FLEET_BACKUP_TEXT_MAX);
+    if (kind == FLEET_BACKUP_ARCHIVED) {
+        result.first_ms = read_varint(&r);
+        result.last_ms = read_varint(&r);
+        result.position = read_varint(&r);
+    }
     return reader_ok(&r) && version == RESULT_VERSION ? result : (struct fleet_backup_result){0};
 }
 
@@ -85,7 +98,7 @@ enum err fleet_backup_result_get(struct table_txn *txn, enum fleet_backup_result
     char name[SETTING_NAME_MAX];
     struct bytes value = {NULL, 0};
     TRY(err_ignore(setting_text(txn, setting_name(kind, volume, name), &value), ERR_NOT_FOUND));
-    const struct fleet_backup_result result = decode_result(value);
+    const struct fleet_backup_result result = decode_result(kind, value);
     *ret_result = result.time_ms >= since_ms ? result : (struct fleet_backup_result){0};
     return ERR_OK;
 }

@@ -4,6 +4,9 @@
  *
  *   version u8 = 1 | time varint | node varint | flags u8 | backup blob | result blob | detail blob
  *
+ * The result of archiving, which needs feature level 6, continues with the varints first, last and
+ * position.
+ *
  * A volume's name can be longer than that of a setting, so the setting is named by a hash. */
 #ifndef FLEET_FLEET_VOLUME_BACKUP_H
 #define FLEET_FLEET_VOLUME_BACKUP_H
@@ -19,17 +22,22 @@ enum {
 
 enum fleet_backup_result_kind {
     FLEET_BACKUP_TAKEN,
-    FLEET_BACKUP_VERIFIED
+    FLEET_BACKUP_VERIFIED,
+    FLEET_BACKUP_ARCHIVED /* the last attempt to archive the write-ahead log (ADR 0209) */
 };
 
 struct fleet_backup_result {
-    clk_ms time_ms; /* wall clock time; 0 if there is no result */
-    uint32_t node;  /* the node that stores the backup; 0 for an off-site repository */
-    bool is_consistent;
+    clk_ms time_ms;         /* wall clock time; 0 if there is no result */
+    uint32_t node;          /* the node that stores the backup; 0 for an off-site repository */
+    bool is_consistent;     /* false for an archive whose base backups keep failing */
     bool is_short_of_space; /* older backups were deleted early to make space */
-    struct bytes backup;    /* the backup's ID */
+    struct bytes backup;    /* the backup's ID, or the archive's current chain */
     struct bytes result;    /* of a verification: "passed", "failed" or "not_verified" */
-    struct bytes detail;    /* where the backup is, or why the verification has not passed */
+    struct bytes detail;    /* where the backup is, or why the work has not succeeded */
+    /* The oldest and the newest time that the archive can restore; 0 if there is none. */
+    clk_ms first_ms;
+    clk_ms last_ms;
+    uint64_t position; /* the end of the archived log as of `last_ms` */
 };
 
 /* Encodes the body of the SETTING_CMD_PUT that stores a result. */

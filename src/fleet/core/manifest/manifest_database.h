@@ -9,6 +9,14 @@
 #define MANIFEST_AWAITS_RIVAL                                                                      \
     "waiting for %.*s to stop, because it runs the database in the volume %.*s"
 
+/* A backup command of the form "flotilla-recipe NAME OPERATION" runs a script that ships with
+ * Flotilla (ADR 0208). */
+#define MANIFEST_RECIPE_COMMAND  "flotilla-recipe "
+#define MANIFEST_POSTGRES_RECIPE MANIFEST_RECIPE_COMMAND "postgres-1 "
+
+/* True if the cluster archives the write-ahead log of the service's first volume (ADR 0209). */
+bool manifest_archives_wal(const struct manifest *m);
+
 /* Returns the volume whose database both services would open, or an empty slice. The result is
  * borrowed from `a`. Two releases of one service are not rivals. */
 struct bytes manifest_find_contested_volume(const struct manifest *a, const struct manifest *b);

@@ -5,6 +5,8 @@
 #include "manifest/manifest_project.h"
 #include "text/text.h"
 
+#define URL_FILTER "|url"
+
 enum {
     REFERENCE_MAX = 512 /* more than the name of any variable or secret */
 };
@@ -62,6 +64,9 @@ static struct manifest_env_part parse_reference(const struct manifest *manifest,
     part.text = bytes_from(bytes_of(text.data, bytes_find(text, '}')), 2);
     if (bytes_has_prefix(part.text, MANIFEST_SECRET)) {
         part.kind = MANIFEST_ENV_SECRET;
+        part.is_for_url =
+            bytes_eq_str(bytes_from(part.text, bytes_find(part.text, '|')), URL_FILTER);
+        part.text.len -= part.is_for_url ? strlen(URL_FILTER) : 0;
     } else if (manifest_env_is_from_needs(manifest, part.text)) {
         part.kind = MANIFEST_ENV_VARIABLE;
     }
@@ -76,12 +81,13 @@ bool manifest_env_next_part(const struct manifest *manifest, struct bytes *rest,
     }
     const size_t escape = bytes_has_prefix(*rest, BYTES_LITERAL("$$")) ? 1 : 0;
     struct manifest_env_part part = parse_reference(manifest, bytes_from(*rest, escape));
-    size_t len = escape + part.text.len + strlen("${}");
+    size_t len = escape + part.text.len + strlen(part.is_for_url ? "${" URL_FILTER "}" : "${}");
     if (part.kind == MANIFEST_ENV_LITERAL) {
         len = 1 + bytes_find(bytes_from(*rest, 1), '$');
         part.text = bytes_of(rest->data, len);
     } else if (escape > 0) {
-        part = (struct manifest_env_part){MANIFEST_ENV_ESCAPED, bytes_of(rest->data + 1, len - 1)};
+        part = (struct manifest_env_part){.kind = MANIFEST_ENV_ESCAPED,
+                                          .text = bytes_of(rest->data + 1, len - 1)};
     }
     *rest = bytes_from(*rest, len);
     *ret_part = part;
@@ -104,6 +110,19 @@ bool manifest_env_has(const struct manifest *manifest, enum manifest_env_kind ki
     for (uint32_t i = 0; i < manifest->env.count; i++) {
         if (manifest_env_value_has(manifest, manifest->env.at[i].text, kind)) {
             return true;
+        }
+    }
+    return false;
+}
+
+bool manifest_env_has_url_filter(const struct manifest *manifest)
+{
+    for (uint32_t i = 0; i < manifest->env.count; i++) {
+        struct bytes rest = manifest->env.at[i].text;
+        for (struct manifest_env_part part; manifest_env_next_part(manifest, &rest, &part);) {
+            if (part.is_for_url) {
+                return true;
+            }
         }
     }
     return false;

@@ -19,6 +19,7 @@ struct manifest_env_part {
     enum manifest_env_kind kind;
     /* A slice of the value: the text to pass, the variable's name, or "secret:PATH". */
     struct bytes text;
+    bool is_for_url; /* written as ${secret:PATH|url}, so the value is percent-encoded */
 };
 
 /* Removes the first part from `*rest`. Returns false if `*rest` is empty. */
@@ -29,6 +30,8 @@ bool manifest_env_value_has(const struct manifest *manifest, struct bytes value,
                             enum manifest_env_kind kind);
 /* Likewise, for any value of `env`. */
 bool manifest_env_has(const struct manifest *manifest, enum manifest_env_kind kind);
+/* True if a value has a part with `is_for_url`, which nodes know from feature level 6. */
+bool manifest_env_has_url_filter(const struct manifest *manifest);
 /* True if `needs` may set the variable `name`. */
 bool manifest_env_is_from_needs(const struct manifest *manifest, struct bytes name);
 

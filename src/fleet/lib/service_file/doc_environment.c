@@ -16,6 +16,7 @@ struct merge {
     struct bytes environment;
     struct bytes project;
     struct bytes label; /* of the project */
+    bool is_of_block;   /* the overrides are those of an environment */
 };
 
 static bool is_one_of(struct bytes key, const char *list)
@@ -225,7 +226,8 @@ static enum err merge_service(struct merge *m, struct doc *service, struct doc *
     TRY(check_mapping(overrides, m->editor.note));
     TRY(expand_shorthand(m, overrides, doc_edit_find(overrides, "env")));
     for (const struct doc *at = overrides->first; at != NULL; at = at->next) {
-        if (is_one_of(at->name->text, "name, short_name, project, isolated, edition")) {
+        if (m->is_of_block &&
+            is_one_of(at->name->text, "name, short_name, project, isolated, edition")) {
             return doc_reject_key(at->name, m->editor.note,
                                   "an environment cannot change this key");
         }
@@ -242,6 +244,19 @@ static enum err merge_service(struct merge *m, struct doc *service, struct doc *
         TRY(merge_value(m, service, at));
     }
     return ERR_OK;
+}
+
+enum err doc_environment_override(struct doc *service, struct doc *overrides, struct arena *arena,
+                                  struct err_note *note)
+{
+    struct merge m = {.editor = {.tree = arena, .note = note},
+                      .environment = BYTES_LITERAL("${environment}"),
+                      .label = BYTES_LITERAL("${project}")};
+    const struct doc *name = service->name;
+    service->name = NULL; /* for merge_value, a service may be named "files" */
+    TRY(merge_service(&m, service, overrides, ""));
+    service->name = name;
+    return m.editor.full ? err_note_set(note, ERR_TOO_LARGE, "the file is too large") : ERR_OK;
 }
 
 /* ---- the services ---------------------------------------------------------------------------- */
@@ -293,7 +308,7 @@ static enum err name_project(struct merge *m, const struct doc *services,
 static void add_private_tmp(struct merge *m, struct doc *service)
 {
     for (const struct doc *at = service->first; at != NULL; at = at->next) {
-        if (is_one_of(at->name->text, "private_tmp, image, build, static")) {
+        if (is_one_of(at->name->text, "private_tmp, image, build, static, database")) {
             return;
         }
     }
@@ -332,7 +347,7 @@ static enum err convert_service(struct merge *m, const struct doc_environment *e
     unlink_entry(service, doc_edit_find(service, "offer"));
     service->name = NULL; /* for merge_value, a service may be named "files" */
     /* A route or a scale for all services is not meant for a database. */
-    if (doc_find(service, "provides") == NULL) {
+    if (doc_find(service, "provides") == NULL && doc_find(service, "database") == NULL) {
         TRY(merge_service(m, service, environment->block, "services, exclude"));
     }
     TRY(merge_service(m, service, find_entry(find_key(environment->block, "services"), name->text),
@@ -354,7 +369,9 @@ enum err doc_environment_apply(struct doc_environment *environment, struct doc *
 {
     char project[MANIFEST_NAME_MAX + 1];
     char label[MANIFEST_NAME_MAX];
-    struct merge m = {.editor = {.tree = arena, .note = note}, .environment = environment->name};
+    struct merge m = {.editor = {.tree = arena, .note = note},
+                      .environment = environment->name,
+                      .is_of_block = true};
     const struct doc *overrides = find_key(environment->block, "services");
     environment->excluded = (struct doc){.kind = DOC_MAP};
     TRY(name_project(&m, services, project));

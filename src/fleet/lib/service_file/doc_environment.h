@@ -32,6 +32,11 @@ ERR_CHECKED enum err doc_environment_apply(struct doc_environment *environment,
                                            struct doc *services, struct arena *arena,
                                            struct err_note *note);
 
+/* Sets the keys of the mapping `overrides` in `service`, by the rules of a block, but without
+ * replacing placeholders. Returns ERR_BAD_INPUT or ERR_TOO_LARGE with a note. */
+ERR_CHECKED enum err doc_environment_override(struct doc *service, struct doc *overrides,
+                                              struct arena *arena, struct err_note *note);
+
 /* Replaces ${project} in the `needs` and `env` of the services that have `provides`, so that a
  * database has keys of its own in every environment. Returns ERR_TOO_LARGE with a note. */
 ERR_CHECKED enum err doc_environment_expand_project(struct doc *services, struct arena *arena,

@@ -19,4 +19,7 @@ ERR_CHECKED enum err doc_manifest_from_tree(struct doc *root, struct arena *aren
 /* Returns ERR_BAD_INPUT with a note that quotes the text of `at`, and gives its position. */
 enum err doc_reject_key(const struct doc *at, struct err_note *note, const char *why);
 
+/* Removes `key` from the mapping, and returns its value or NULL. */
+struct doc *doc_remove_key(struct doc *map, const char *key);
+
 #endif

@@ -5,6 +5,7 @@
 #include "gateway_file/doc_shorthand.h"
 #include "manifest/manifest_project.h"
 #include "secret_store/secret_store.h"
+#include "service_file/doc_database.h"
 #include "service_file/doc_edition.h"
 #include "service_file/doc_manifest_priv.h"
 #include "text/text.h"
@@ -29,8 +30,7 @@ enum err doc_reject_key(const struct doc *at, struct err_note *note, const char 
     return doc_refuse(at, note);
 }
 
-/* Removes `key` from the mapping, and returns its value or NULL. */
-static struct doc *remove_mapping_key(struct doc *map, const char *key)
+struct doc *doc_remove_key(struct doc *map, const char *key)
 {
     for (struct doc **at = &map->first; map->kind == DOC_MAP && *at != NULL; at = &(*at)->next) {
         struct doc *value = *at;
@@ -49,7 +49,7 @@ static struct doc *remove_mapping_key(struct doc *map, const char *key)
 static enum err extract_string_list(struct doc *map, const char *key, const struct doc **ret_first,
                                     struct err_note *note)
 {
-    const struct doc *value = remove_mapping_key(map, key);
+    const struct doc *value = doc_remove_key(map, key);
     const struct doc *again = doc_find(map, key);
     if (again != NULL) {
         return doc_reject_key(again->name, note, "the key is set twice");
@@ -184,8 +184,10 @@ static enum err apply_provides(const struct service_list *list, struct doc *map,
 static enum err extract_provides(struct doc *map, struct doc_service *service,
                                  struct err_note *note)
 {
-    const struct doc *value = remove_mapping_key(map, "provides");
-    *service = (struct doc_service){.provides = value};
+    const struct doc *value = doc_remove_key(map, "provides");
+    const struct doc *database = doc_remove_key(map, "database");
+    *service = (struct doc_service){
+        .provides = value, .database = database != NULL ? database->text : BYTES_LITERAL("")};
     return value == NULL || value->kind == DOC_MAP
                ? ERR_OK
                : doc_reject_key(value->name, note, "expected variables, as in {NAME: value}");
@@ -354,9 +356,9 @@ static enum err share_top_level_keys(struct doc *root, struct doc *services, str
                                      struct err_note *note)
 {
     const bool needs_project = doc_edition_is_second(root);
-    const struct doc *edition = remove_mapping_key(root, "edition");
-    const struct doc *project = remove_mapping_key(root, "project");
-    const struct doc *isolated = remove_mapping_key(root, "isolated");
+    const struct doc *edition = doc_remove_key(root, "edition");
+    const struct doc *project = doc_remove_key(root, "project");
+    const struct doc *isolated = doc_remove_key(root, "isolated");
     const char *fault = project != NULL ? manifest_validate_project_name(project->text) : NULL;
     if (root->first != NULL) {
         return doc_reject_key(
@@ -403,8 +405,8 @@ static enum err read_services(struct bytes text, struct bytes name, struct bytes
 {
     struct doc *root = NULL;
     TRY(doc_written_parse(text, arena, &root, note));
-    const struct doc *environments = remove_mapping_key(root, "environments");
-    struct doc *services = remove_mapping_key(root, "services");
+    const struct doc *environments = doc_remove_key(root, "environments");
+    struct doc *services = doc_remove_key(root, "services");
     struct doc_environment environment = {.name = name};
     TRY(environments != NULL ? doc_environment_check_blocks(environments, note) : ERR_OK);
     TRY(services != NULL ? share_top_level_keys(root, services, arena, note) : ERR_OK);
@@ -412,6 +414,13 @@ static enum err read_services(struct bytes text, struct bytes name, struct bytes
         environment.block = doc_environment_find_block(environments, pattern);
         TRY(apply_environment(&environment, root, services, arena, note));
     }
+    if (services == NULL && doc_find(root, "database") != NULL) {
+        return doc_reject_key(doc_find(root, "database")->name, note,
+                              "a database is an entry of \"services\", as in services: {db: "
+                              "{database: \"postgres:17\"}}");
+    }
+    TRY(services != NULL ? doc_database_expand(services, arena, note) : ERR_OK);
+    TRY(services != NULL ? check_service_list(services, note) : ERR_OK);
     struct doc_services file = {.count = services != NULL ? services->count : 1,
                                 .is_several = services != NULL,
                                 .environments = environments,

@@ -67,6 +67,9 @@ static void render_volume_services(const struct volumes_render_context *all, str
             if (user->is_paused) {
                 json_out_field_bool(out, "paused", true);
             }
+            if (user->archives_wal) {
+                json_out_field_bool(out, "archives_wal", true);
+            }
             json_out_object_end(out);
         }
     }

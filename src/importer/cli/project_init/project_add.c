@@ -1,5 +1,5 @@
-/* Implements `flotilla add`. All knowledge about a database is in its templates. The service file
- * is replaced only if the new text is valid. */
+/* Implements `flotilla add`. A file of the second edition gets the key `database`, and an older
+ * file gets the keys of a template. The file is replaced only if the new text is valid. */
 #include "project_init/project_init.h"
 #include "project_init/project_init_priv.h"
 #include "project_init/project_template.h"
@@ -11,24 +11,6 @@
 
 #define DJANGO_SETTINGS ".flotilla/flotilla_settings.py"
 #define DJANGO_PACKAGES "--with django gunicorn whitenoise"
-
-struct database_kind {
-    const char *program;
-    const char *template; /* entries of `services`; the application needs the entry {{name}} */
-    const char *name;
-    const char *version;
-    const char *variable;
-    const char *python_driver; /* for Django, or NULL */
-    const char *java_driver;
-};
-
-/* clang-format off */
-static const struct database_kind KINDS[] = {
-    {"postgres", "add_postgres.yaml", "db", "17", "DATABASE_URL", "psycopg2-binary", "org.postgresql:postgresql"},
-    {"mysql", "add_mysql.yaml", "db", "8.4", "DATABASE_URL", "pymysql cryptography", "com.mysql:mysql-connector-j"},
-    {"mariadb", "add_mysql.yaml", "db", "11.4", "DATABASE_URL", "pymysql", "org.mariadb.jdbc:mariadb-java-client"},
-    {"redis", "add_redis.yaml", "redis", "7.4", "REDIS_URL", NULL, "spring-boot-starter-data-redis"}};
-/* clang-format on */
 
 struct addition {
     const struct cli_call *call;
@@ -143,30 +125,21 @@ static int expand_entries(struct addition *a)
 {
     struct detected_project *p = &a->project;
     const char *version = a->options.version != NULL ? a->options.version : a->kind->version;
-    char upper[MANIFEST_NAME_MAX + sizeof("_URL")] = "";
     if (!text_is_digit((uint8_t)version[0]) || !project_is_safe_word(bytes_of_str(version)) ||
         strchr(version, '/') != NULL) {
         return cli_usage(a->call, "--version takes a version of the image, such as %s",
                          a->kind->version);
     }
-    for (size_t i = 0; p->name[i] != '\0'; i++) {
-        upper[i] = (char)(p->name[i] >= 'a' ? p->name[i] - 'a' + 'A'
-                                            : (p->name[i] == '-' ? '_' : p->name[i]));
-    }
-    project_set(p, "name", "%s", p->name);
-    project_set(p, "program", "%s", a->kind->program);
-    project_set(p, "version", "%s", version);
-    project_set(p, "address", "${%s_HOST}:${%s_PORT}", upper, upper);
-    project_set(p, "added", "%s", "");
-    project_set(p, "options", "%s", "");
-    memcpy(upper + strlen(upper), "_URL", sizeof("_URL"));
-    if (strcmp(upper, a->kind->variable) != 0) {
-        project_set(p, "own_url", "%s", upper);
-    }
+    project_database_set_values(p, a->kind, version);
     const bool is_replicated = a->options.is_replicated;
     CLIENT_TRY(is_replicated ? prepare_replication(a, version) : CLIENT_OK);
-    CHECK_OK(project_template_expand(is_replicated ? "add_postgres_ha.yaml" : a->kind->template,
-                                     p->values, &a->entries));
+    if (manifest_is_second_edition(&a->file.before.at->manifest)) {
+        CHECK_OK(buf_printf(&a->entries, "%s:\n  database: %s:%s\n%s", p->name, a->kind->program,
+                            version, is_replicated ? "  ha: true\n" : ""));
+    } else {
+        CHECK_OK(project_template_expand(is_replicated ? "add_postgres_ha.yaml" : a->kind->template,
+                                         p->values, &a->entries));
+    }
     return CLIENT_OK;
 }
 
@@ -341,9 +314,7 @@ int project_add_run(const struct cli_call *call)
         return code;
     }
     const char *program = strcmp(args.at[0], "postgresql") == 0 ? "postgres" : args.at[0];
-    for (size_t i = 0; i < COUNT_OF(KINDS) && a.kind == NULL; i++) {
-        a.kind = strcmp(program, KINDS[i].program) == 0 ? &KINDS[i] : NULL;
-    }
+    a.kind = project_database_find_kind(bytes_of_str(program));
     if (a.kind == NULL) {
         return cli_usage(call, "unknown database \"%s\": use postgres, mysql, mariadb or redis",
                          program);

@@ -368,3 +368,95 @@ enum err project_edit_add_need(struct buf *text, struct bytes service, const cha
     }
     return ERR_BAD_INPUT;
 }
+
+/* ---- replacing keys -------------------------------------------------------------------------- */
+
+struct key_replacement {
+    struct bytes service;
+    const struct doc *keys;
+    struct bytes lines;
+};
+
+static size_t indent_of(struct bytes line)
+{
+    size_t len = 0;
+    while (len < line.len && line.data[len] == ' ') {
+        len++;
+    }
+    return len;
+}
+
+/* True for a line that is part of the value of a key with this indentation. */
+static bool continues_value(struct bytes line, size_t indent)
+{
+    return indent_of(line) > indent ||
+           (indent_of(line) == indent && bytes_has_prefix(text_trim(line), BYTES_LITERAL("- ")));
+}
+
+/* Finds the lines of an entry of a block mapping, with the comments directly above it. */
+static void find_entry_lines(struct bytes text, const struct doc *entry, size_t *ret_start,
+                             size_t *ret_end)
+{
+    const size_t indent = entry->name->column - 1;
+    uint32_t first = entry->name->line;
+    size_t end = offset_of(text, first + 1, 1);
+    for (; first > 1; first--) {
+        const struct bytes above = line_at(text, offset_of(text, first - 1, 1));
+        if (indent_of(above) != indent || above.data[indent] != '#') {
+            break;
+        }
+    }
+    for (size_t at = end; at < text.len; at += line_at(text, at).len) {
+        const struct bytes line = line_at(text, at);
+        if (text_trim(line).len > 0 && !continues_value(line, indent)) {
+            break;
+        }
+        end = text_trim(line).len > 0 ? at + line.len : end;
+    }
+    *ret_start = offset_of(text, first, 1);
+    *ret_end = end;
+}
+
+static bool has_key(const struct doc *map, struct bytes key)
+{
+    const struct doc *at = map->first;
+    while (at != NULL && !bytes_eq(at->name->text, key)) {
+        at = at->next;
+    }
+    return at != NULL;
+}
+
+static enum err replace_keys(struct bytes text, const struct doc *root, const void *argument,
+                             struct buf *to)
+{
+    const struct key_replacement *change = argument;
+    const struct doc *service = doc_find(root, "services")->first;
+    while (service != NULL && !bytes_eq(service->name->text, change->service)) {
+        service = service->next;
+    }
+    if (service == NULL || service->has_anchor || !is_block_mapping(text, service)) {
+        return ERR_BAD_INPUT;
+    }
+    size_t copied = offset_of(text, service->name->line + 1, 1);
+    TRY(buf_append(to, bytes_of(text.data, copied)));
+    TRY(append_indented(to, change->lines, service->first->name->column - 1));
+    for (const struct doc *at = service->first; at != NULL; at = at->next) {
+        size_t start = 0;
+        size_t end = 0;
+        find_entry_lines(text, at, &start, &end);
+        if (start < copied) {
+            return ERR_BAD_INPUT; /* the key comes from a merged mapping */
+        }
+        if (has_key(change->keys, at->name->text)) {
+            TRY(buf_append(to, bytes_of(text.data + copied, start - copied)));
+            copied = end;
+        }
+    }
+    return buf_append(to, bytes_from(text, copied));
+}
+
+enum err project_edit_replace_keys(struct buf *text, struct bytes service, const struct doc *keys,
+                                   struct bytes lines)
+{
+    return apply_edit(text, replace_keys, &(struct key_replacement){service, keys, lines});
+}

@@ -57,6 +57,27 @@ ERR_CHECKED enum err project_load_file(struct detected_project *p, const char *n
  * "project.NAME", which hold their input and their result. */
 void project_run_rules(struct detected_project *p);
 
+/* ---- project_database.c ---------------------------------------------------------------------- */
+
+struct database_kind {
+    const char *program;
+    const char *template; /* entries of `services`; the application needs the entry {{name}} */
+    const char *name;
+    const char *version;
+    const char *variable;
+    const char *python_driver; /* for Django, or NULL */
+    const char *java_driver;
+};
+
+/* Returns NULL for an unknown program. */
+const struct database_kind *project_database_find_kind(struct bytes program);
+/* Sets the placeholders of the kind's template, for the database `p->name`. */
+void project_database_set_values(struct detected_project *p, const struct database_kind *kind,
+                                 const char *version);
+/* Gives the key `database` to each service in the valid `text` that has all keys of a template
+ * unchanged, and removes those keys. Other keys stay as overrides. Reports each such service. */
+void project_database_replace_templates(struct buf *text, struct writer *report);
+
 /* ---- project_edit.c -------------------------------------------------------------------------- */
 
 enum {
@@ -90,6 +111,9 @@ const char *project_edit_explain(enum err err, struct err_note *note, const char
 ERR_CHECKED enum err project_edit_set_key(struct buf *text, const char *key, const char *value);
 /* Moves the keys of a file's only service below `services`. */
 ERR_CHECKED enum err project_edit_nest_service(struct buf *text, struct bytes name);
+/* Replaces the service's keys that the mapping `keys` also has with the unindented `lines`. */
+ERR_CHECKED enum err project_edit_replace_keys(struct buf *text, struct bytes service,
+                                               const struct doc *keys, struct bytes lines);
 /* Appends entries, which are not indented, to `services`. */
 ERR_CHECKED enum err project_edit_append_services(struct buf *text, struct bytes entries);
 /* Adds `need` to the service's `needs`, and to the lists that replace it in an environment. */

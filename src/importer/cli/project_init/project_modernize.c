@@ -152,8 +152,27 @@ static enum err edit_text(struct rewrite *r, struct writer *report, struct err_n
     for (const struct doc_edition_default *row = DOC_EDITION_DEFAULTS; row->key != NULL; row++) {
         remove_default(r, row, report);
     }
+    project_database_replace_templates(text, report);
     report_effects(r, report);
     return report->err;
+}
+
+/* A file may have got its edition by hand, with the databases of an older `flotilla add`. */
+static int rewrite_databases(struct rewrite *r)
+{
+    BUF_LOCAL(report, SIZE_MAX);
+    struct writer w = writer_of(&report);
+    project_database_replace_templates(&r->file.text, &w);
+    if (report.len == 0) {
+        (void)printf("%s already has edition 2.\n", r->file.path);
+        return CLIENT_OK;
+    }
+    CLIENT_TRY(r->options.dry_run ? CLIENT_OK : project_edit_write(&r->client, &r->file));
+    (void)printf(
+        "%s %s:\n%.*s\nThe next deployment restarts these databases and their users once.\n",
+        r->options.dry_run ? "Would change" : "Changed", r->file.path,
+        BYTES_PRINT(buf_bytes(&report)));
+    return CLIENT_OK;
 }
 
 static int check_project_flag(const struct rewrite *r)
@@ -180,8 +199,7 @@ static int rewrite_file(struct rewrite *r)
     struct writer w = writer_of(&report);
     CLIENT_TRY(project_edit_read(&r->client, &r->file));
     if (manifest_is_second_edition(&r->file.before.at->manifest)) {
-        (void)printf("%s already has edition 2.\n", r->file.path);
-        return CLIENT_OK;
+        return rewrite_databases(r);
     }
     CLIENT_TRY(check_project_flag(r));
     if (edit_text(r, &w, &note) != ERR_OK) {

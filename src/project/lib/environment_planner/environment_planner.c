@@ -93,10 +93,10 @@ static enum err delete_leaves(struct planner_pass *pass, struct bytes root)
 static enum err delete_volume(struct planner_pass *pass, const struct environment_item *item)
 {
     struct buf *body = &pass->body;
-    TRY(add_command(pass, SETTING_CMD_REMOVE,
-                    fleet_backup_result_remove_encode(FLEET_BACKUP_TAKEN, item->name, body)));
-    TRY(add_command(pass, SETTING_CMD_REMOVE,
-                    fleet_backup_result_remove_encode(FLEET_BACKUP_VERIFIED, item->name, body)));
+    for (enum fleet_backup_result_kind kind = 0; kind <= FLEET_BACKUP_ARCHIVED; kind++) {
+        TRY(add_command(pass, SETTING_CMD_REMOVE,
+                        fleet_backup_result_remove_encode(kind, item->name, body)));
+    }
     if (item->service.len > 0) {
         return add_command(pass, FLEET_CMD_ANONYMOUS,
                            fleet_anonymous_remove_encode(item->service, item->id, body));

@@ -1,0 +1,304 @@
+#!/bin/sh
+# The operations on a PostgreSQL database. The first argument names the operation. Flotilla passes
+# its current copy of this file to the running container, so a change needs no restart.
+set -eu
+umask 077
+
+# A member of a replica group has GROUP, and its superuser is "app".
+if [ -n "${GROUP:-}" ]; then export PGUSER=app; else export PGUSER=postgres; fi
+export PGDATABASE=postgres
+export PGOPTIONS='-c default_transaction_read_only=off -c statement_timeout=0'
+SETTING='-- Server setting: '
+
+fail() { echo "$*" >&2; exit 1; }
+sql() { psql -XAtq -F ' ' -v ON_ERROR_STOP=1 "$@"; }
+await_server() {
+    for _ in $(seq 300); do
+        pg_isready --quiet && return
+        sleep 1
+    done
+}
+
+# ---- dumps ---------------------------------------------------------------------------------------
+
+# Writes the settings of ALTER SYSTEM, and all databases and roles.
+dump() {
+    [ -z "${GROUP:-}" ] || export PGHOST="$GROUP" PGPASSWORD="$POSTGRES_PASSWORD" # the primary
+    [ -n "${GROUP:-}" ] || sed -n "/^[a-zA-Z]/s/^/$SETTING/p" "$PGDATA/postgresql.auto.conf"
+    exec pg_dumpall --clean --if-exists
+}
+
+# Leaves out what would keep the server from starting: a setting that this version lacks, a library
+# that this image lacks, and the files of TLS. A copy must not use the original's archive or standbys.
+restore_settings() {
+    [ -s /dev/shm/settings ] || return 0
+    cat /dev/shm/settings >"$PGDATA/postgresql.auto.conf"
+    invalid=$(sql -c "SELECT sourceline FROM pg_file_settings f WHERE sourcefile LIKE '%.auto.conf' AND (
+        name NOT LIKE '%.%' AND lower(name) NOT IN (SELECT lower(name) FROM pg_settings) OR
+        name ~ '^(ssl\$|ssl_.*_file|archive_(mode|command|library)|synchronous_standby_names)' OR
+        name LIKE '%preload_libraries' AND EXISTS (
+            SELECT FROM pg_config c, regexp_split_to_table(f.setting, '[\", ]+') library
+            WHERE c.name = 'PKGLIBDIR' AND library ~ '^[[:alnum:]_-]+\$' AND
+                pg_stat_file(c.setting || '/' || library || '.so', true) IS NULL)
+        ) ORDER BY 1 DESC")
+    for line in $invalid; do
+        echo "warning: this setting is not restored: $(sed -n "${line}p" /dev/shm/settings)" >&2
+        sed -i "${line}d" "$PGDATA/postgresql.auto.conf"
+    done
+}
+
+# A role that this server already has keeps its password, and its superuser stays one. Since version
+# 16, only the server's first superuser can be a grantor. The rows are counted for "verify".
+restore() {
+    await_server
+    rm -f /dev/shm/restored /dev/shm/settings
+    PGOPTIONS="$PGOPTIONS -c timescaledb.restoring=on"
+    awk -v setting="$SETTING" -v own="ALTER ROLE $PGUSER WITH " '
+        BEGIN { print "CREATE TEMP TABLE kept AS SELECT oid, rolpassword FROM pg_authid;" }
+        copying { copying = $0 != "\\."; rows += copying; print; next }
+        /^COPY .* FROM stdin;$/ { copying = 1 }
+        /^REFRESH MATERIALIZED VIEW / { print "RESET search_path;" }
+        !connected && index($0, setting) == 1 {
+            print substr($0, length(setting) + 1) >"/dev/shm/settings"
+        }
+        !connected && (/^DROP ROLE / || index($0, own) == 1) { next }
+        !connected && /^GRANT / { sub(/ GRANTED BY [^;]*;$/, ";") }
+        !connected && /^CREATE ROLE / {
+            $0 = "DO $do$BEGIN " $0 " EXCEPTION WHEN duplicate_object THEN END$do$;"
+        }
+        /^\\connect / && !connected++ {
+            print "UPDATE pg_authid a SET rolpassword = k.rolpassword FROM kept k WHERE a.oid = k.oid;"
+        }
+        /^-- PostgreSQL database cluster dump complete/ { printf "%.0f\n", rows >"/dev/shm/restored" }
+        { print }' | sql -o /dev/null
+    [ -s /dev/shm/restored ] || fail "The dump is incomplete."
+    restore_settings
+}
+
+verify() {
+    dumped=$(cat /dev/shm/restored) rows=0
+    databases=$(sql -c 'SELECT oid FROM pg_database WHERE datallowconn')
+    for oid in $databases; do
+        PGDATABASE=$(sql -d postgres -c "SELECT datname FROM pg_database WHERE oid = $oid")
+        counts=$(printf '%s\n' "SELECT 'SELECT count(*) FROM ONLY ' || oid::regclass FROM pg_class
+            WHERE relkind = 'r' AND oid >= 16384 \\gexec" | sql)
+        for count in $counts; do rows=$((rows + count)); done
+    done
+    echo "The server has $rows rows, and the dump has $dumped."
+    [ "$rows" -ge "$dumped" ]
+}
+
+# ---- a user's own dump ---------------------------------------------------------------------------
+
+# Prints the roles that the SQL file names as owners or grantees, and fails for a file that would
+# not end up whole in the database "app". The file itself is never rewritten, because a line that
+# looks like a command may be part of a string.
+roles_of_script() {
+    awk '{ sub(/\r$/, "") }
+        copying { copying = $0 != "\\."; next }
+        /^COPY .* FROM stdin;$/ { copying = 1 }
+        /^-- PostgreSQL database dump/ { unfinished = !/complete/ }
+        /^\\c(onnect)? / { problem = "switches databases: create it with pg_dump, without --create" }
+        /^(ALTER|GRANT|REVOKE) .*;$/ {
+            rest = $0
+            while (match(rest, / (OWNER TO|FOR ROLE) ("[^"]+"|[a-z_][a-z_0-9$]*)/)) {
+                role = substr(rest, RSTART + 10, RLENGTH - 10); rest = substr(rest, RSTART + RLENGTH)
+                roles[role] = 1
+            }
+            sub(/( WITH GRANT OPTION)?;$/, "")
+            if (/(^| )(GRANT|REVOKE) / && match($0, / ("[^"]+"|[a-z_][a-z_0-9$]*)$/)) {
+                roles[substr($0, RSTART + 1)] = 1
+            }
+        }
+        END {
+            if (unfinished || copying) problem = "is incomplete"
+            if (problem != "") { print "The dump " problem "." >"/dev/stderr"; exit 1 }
+            for (role in roles) if (role != "app" && role !~ /^pg_/) print role
+        }' "$1"
+}
+
+# The dump's roles exist while it loads, and "app" then takes over their objects. The objects of the
+# server's first superuser cannot be reassigned, so that role has another name meanwhile.
+load_script() {
+    roles=$(roles_of_script "$1")
+    [ -n "${GROUP:-}" ] || sql -c 'ALTER ROLE postgres RENAME TO flotilla_superuser'
+    printf '%s\n' "$roles" | sed -n 's/..*/CREATE ROLE &;/p' | sql
+    sql -o /dev/null -f "$1"
+    printf '%s\n' "$roles" | sed -n 's/..*/REASSIGN OWNED BY & TO app; DROP OWNED BY &; DROP ROLE &;/p' | sql
+    [ -n "${GROUP:-}" ] || sql -c 'ALTER ROLE flotilla_superuser RENAME TO postgres'
+}
+
+# Loads the output of pg_dump, as SQL or in the custom format, into a new server without clients.
+load() {
+    await_server
+    file=$PGDATA.load
+    cat >"$file"
+    sql -c 'ALTER ROLE app SUPERUSER' # for the dump's extensions
+    export PGUSER=app PGDATABASE=app
+    sql -c 'SET client_min_messages = warning; DROP EXTENSION IF EXISTS postgis, vector' # the dump chooses their schemas
+    if [ "$(head -c 5 "$file")" = PGDMP ]; then
+        pg_restore --exit-on-error --no-owner --no-privileges --dbname app "$file"
+    else
+        load_script "$file"
+    fi
+    rm "$file"
+    sql -c ANALYZE
+    [ -n "${GROUP:-}" ] || sql -U postgres -c 'ALTER ROLE app NOSUPERUSER'
+}
+
+# ---- the archive of the write-ahead log ------------------------------------------------------------
+# A replication slot keeps the log that the archive lacks. Its name identifies the chain (see
+# wal_chain.h). Positions are numbers of bytes, and times are in milliseconds since 1970.
+
+NOW='floor(extract(epoch FROM clock_timestamp()) * 1000)::bigint'
+FLUSHED="pg_current_wal_flush_lsn() - '0/0'"
+
+# Lets the slot keep a quarter of the available disk space, as a power of two from 64 MB to 8 GB.
+# Past that, the server drops the log at its next checkpoint. ALTER SYSTEM overrides the limit.
+limit_kept_log() {
+    free_kb=$(df -Pk "$PGDATA" | awk 'END { print $4 }')
+    limit_mb=8192
+    while [ $limit_mb -gt 64 ] && [ $limit_mb -gt $(((free_kb / 1024 + $1 / 1048576) / 4)) ]; do
+        limit_mb=$((limit_mb / 2))
+    done
+    line="max_slot_wal_keep_size = ${limit_mb}MB"
+    [ "$(cat "$PGDATA/flotilla.conf" 2>/dev/null)" != "$line" ] || return 0
+    grep -q '^include_if_exists.*flotilla.conf' "$PGDATA/postgresql.conf" ||
+        printf '\n%s\n' "include_if_exists = 'flotilla.conf'" >>"$PGDATA/postgresql.conf"
+    echo "$line" >"$PGDATA/flotilla.conf.new"
+    mv "$PGDATA/flotilla.conf.new" "$PGDATA/flotilla.conf"
+    sql -o /dev/null -c 'SELECT pg_reload_conf()'
+}
+
+# Prints the chain, the slot's position, the end of the log, the time, the segment size, the
+# timeline and the snapshot of transactions. Begins a new chain unless the expected one is intact,
+# and belongs to this copy of the data. Moves the slot to the position $3.
+open_chain() {
+    sql -v directory="$1" -v expected="$2" -v archived="$3" <<END
+SELECT left(pg_walfile_name(pg_current_wal_flush_lsn()), 8) AS timeline \gset
+SELECT 'flotilla_' || :'directory' || '_' || lower(:'timeline') || '_' AS prefix \gset
+SELECT count(pg_drop_replication_slot(slot_name)) FROM pg_replication_slots
+    WHERE slot_name ~ '^flotilla_[0-9a-f]{8}_' AND NOT (slot_name = :'expected' AND
+        starts_with(slot_name, :'prefix') AND coalesce(wal_status, 'lost') <> 'lost') \gset
+SELECT count(*) = 0 AS is_new FROM pg_replication_slots WHERE slot_name = :'expected' \gset
+\if :is_new
+    SELECT slot_name AS expected FROM pg_create_physical_replication_slot(:'prefix' || $NOW, true) \gset
+    SELECT $FLUSHED AS archived \gset
+\endif
+SELECT count(pg_replication_slot_advance(slot_name, restart_lsn + (:archived - (restart_lsn - '0/0'))))
+    FROM pg_replication_slots WHERE slot_name = :'expected' AND restart_lsn - '0/0' < :archived \gset
+SELECT slot_name, restart_lsn - '0/0', $FLUSHED, $NOW,
+    (SELECT setting FROM pg_settings WHERE name = 'wal_segment_size'), :'timeline', pg_current_snapshot()
+    FROM pg_replication_slots WHERE slot_name = :'expected';
+END
+}
+
+# Commits a transaction, at which a replay can stop. Prints a time before the commit, the commit's
+# position, the end of the log, and the snapshot that shows that nothing else has been committed.
+commit_marker() {
+    sql <<END
+SET synchronous_commit = local;
+SELECT $NOW AS before, pg_current_snapshot() AS snapshot \gset
+SELECT pg_logical_emit_message(true, 'flotilla', '') - '0/0' AS marker,
+    pg_current_xact_id()::text::bigint AS own \gset
+SELECT :before, :marker, $FLUSHED, CASE WHEN :'snapshot' = :own || ':' || :own || ':'
+    THEN :own + 1 || ':' || :own + 1 || ':' ELSE '-' END;
+END
+}
+
+segment_name() { printf '%s%08X%08X' "$timeline" $(($1 >> 32)) $(($1 % 4294967296 / segment_size)); }
+
+write_log() {
+    at=$1
+    while [ "$at" -lt "$2" ]; do
+        offset=$((at % segment_size))
+        size=$((segment_size - offset < $2 - at ? segment_size - offset : $2 - at))
+        dd if="$PGDATA/pg_wal/$(segment_name "$at")" bs=262144 iflag=skip_bytes,count_bytes \
+            skip=$offset count=$size status=none
+        at=$((at + size))
+    done
+}
+
+# Arguments: those of open_chain, the snapshot of the previous call, and the largest size to write.
+# Prints a line "CHAIN FROM TO MARKER TIME SNAPSHOT", and then the log from FROM to TO. That is empty
+# if nothing was committed since the previous call. MARKER is 0 unless the log is written to its end.
+read_log() {
+    state=$(open_chain "$1" "$2" "$3")
+    read -r chain from to time segment_size timeline snapshot <<END
+$state
+END
+    limit_kept_log $((to - from))
+    if [ "$chain $snapshot" = "$2 $4" ] && [ $((to - from)) -lt $((2 * segment_size)) ]; then
+        echo "$chain $from $from 0 $time $snapshot"
+        return
+    fi
+    state=$(commit_marker)
+    read -r time marker to snapshot <<END
+$state
+END
+    [ $((to - from)) -le "$5" ] || to=$((from + $5)) marker=0 snapshot=-
+    echo "$chain $from $to $marker $time $snapshot"
+    write_log "$from" "$to"
+    [ "$(sql -c "SELECT restart_lsn - '0/0' FROM pg_replication_slots WHERE slot_name = '$chain'")" = "$from" ] ||
+        fail "The server has dropped the log while it was being read."
+}
+
+base_backup() {
+    exec pg_basebackup --format tar --pgdata - --wal-method none --checkpoint fast --no-manifest
+}
+
+# Prints the end of the log and the time, if the chain $1 still exists.
+log_position() {
+    sql -c "SELECT $FLUSHED, $NOW + 1 FROM pg_replication_slots WHERE slot_name = '$1'"
+}
+
+# The next two operations run in a container without a server.
+unpack_base() {
+    mkdir "$PGDATA"
+    tar -xf - -C "$PGDATA"
+}
+
+unpack_log() {
+    control=$(LC_ALL=C pg_controldata)
+    segment_size=$(echo "$control" | sed -n 's/^Bytes per WAL segment: *//p')
+    timeline=$(printf %08X "$(sed -n 's/^START TIMELINE: //p' "$PGDATA/backup_label")")
+    at=$1
+    # A base backup begins in a new segment, so the padding of the first one is never read.
+    { head -c $((at % segment_size)) /dev/zero; cat; } | while :; do
+        file=$PGDATA/pg_wal/$(segment_name "$at")
+        dd of="$file" bs=1048576 count=$((segment_size / 1048576)) iflag=fullblock status=none
+        size=$(wc -c <"$file")
+        head -c $((segment_size - size)) /dev/zero >>"$file"
+        [ "$size" -eq "$segment_size" ] || break
+        at=$((at + segment_size))
+    done
+}
+
+# Replays the log, which begins at the position $1, up to the target $2, such as "lsn=0/1000". The
+# server fails unless it reaches that target, so a corrupt log never passes for a short one.
+replay() {
+    [ "$(cat "$PGDATA/PG_VERSION")" = "$(postgres --version | sed 's/^[^0-9]*\([0-9]*\).*/\1/')" ] ||
+        fail "At that time, the data was of PostgreSQL $(cat "$PGDATA/PG_VERSION"). Restore it to a service of that version."
+    unpack_log "$1"
+    touch "$PGDATA/recovery.signal"
+    # With hot_standby, the server would require the original's limits, which its arguments may set.
+    postgres -h '' -c hot_standby=off -c archive_mode=off -c logging_collector=off -c shared_buffers=128MB \
+        -c max_prepared_transactions=1024 -c restore_command=false -c recovery_target_timeline=current \
+        -c "recovery_target_$2" -c recovery_target_action=promote >/dev/shm/replay.log 2>&1 &
+    server=$!
+    until pg_isready --quiet; do
+        kill -0 $server 2>/dev/null || fail "$(grep -v 'is starting up\|not accepting\|Hot standby' /dev/shm/replay.log | tail -n 20)"
+        sleep 0.2
+    done
+    kill -INT $server
+    wait $server
+}
+
+case $1 in
+dump | restore | load | unpack_base | replay) "$@" ;;
+verify | read_log | base_backup | log_position)
+    PGOPTIONS="$PGOPTIONS -c search_path=pg_catalog" # the application may have functions in "public"
+    "$@"
+    ;;
+*) fail "This version of Flotilla does not have the operation $1." ;;
+esac

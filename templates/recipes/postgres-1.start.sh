@@ -1,0 +1,51 @@
+#!/bin/sh
+# Starts PostgreSQL with the given arguments, and gives the role "app" the password in the secret.
+set -eu
+umask 077
+[ "${1:-}" != postgres ] || shift
+
+fail() { echo "$*" >&2; exit 1; }
+
+# The rename makes the initialization atomic. The superuser has no password, so it can log in only
+# within the container.
+initialize() {
+    rm -rf "$PGDATA.new"
+    other=$(find "${PGDATA%/*}" -maxdepth 3 -name PG_VERSION 2>/dev/null | head -n 1)
+    [ -z "$other" ] ||
+        fail "The volume has a database that this recipe has not created. Add a new database, and load a dump into it."
+    eval "initdb --username postgres --encoding UTF8 --data-checksums --auth-local trust \
+        --auth-host scram-sha-256 ${POSTGRES_INITDB_ARGS:-} \"\$PGDATA.new\""
+    echo 'host all all all scram-sha-256' >>"$PGDATA.new/pg_hba.conf"
+    postgres --single -c exit_on_error=on -D "$PGDATA.new" postgres >/dev/null <<'END'
+CREATE ROLE app LOGIN CREATEDB
+CREATE DATABASE app OWNER app
+END
+    # Only a superuser can create these extensions, and an image has them only on purpose.
+    postgres --single -c exit_on_error=on -D "$PGDATA.new" app >/dev/null <<'END'
+DO $$DECLARE wanted name; BEGIN \
+    FOR wanted IN SELECT name FROM pg_available_extensions WHERE name IN ('postgis', 'vector') LOOP \
+        EXECUTE format('CREATE EXTENSION %I', wanted); \
+    END LOOP; END$$
+END
+    sync -f "$PGDATA.new"
+    mv -T "$PGDATA.new" "$PGDATA"
+}
+
+sql() {
+    PGOPTIONS='-c default_transaction_read_only=off' psql -Xq -v ON_ERROR_STOP=1 -d postgres "$@"
+}
+
+# In a database from before the recipes, "app" is the superuser, and there is no role "postgres".
+set_login() {
+    until pg_isready --quiet --username postgres --dbname postgres; do sleep 0.2; done
+    sql -U postgres -c '' 2>/dev/null || sql -U app -c 'CREATE ROLE postgres SUPERUSER LOGIN' || return
+    sql -U postgres <<'END'
+\set password `printf %s "$POSTGRES_PASSWORD"`
+ALTER ROLE app PASSWORD :'password';
+END
+}
+
+[ -e "$PGDATA/PG_VERSION" ] || initialize
+rm -f /dev/shm/has-login
+set_login && touch /dev/shm/has-login || kill -INT $$ &
+exec postgres -h '*' "$@"
