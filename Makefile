@@ -27,7 +27,7 @@ DESTDIR ?=
 PREFIX ?= /usr/local
 MESON_BUILD = build/build.ninja
 
-.PHONY: all run test coverage test-firewalls test-shop instruction-baseline bench bench-general bench-raft bench-zookeeper bench-queue bench-queue-memory bench-logs bench-search bench-metrics bench-mixed bench-traces bench-fleet bench-containers bench-https nats-stories witness-nats witness-natscli bench-grpc bench-calls witness-grpc witness-logcli witness-jaeger witness-moving bench-registry bench-nacos bench-consul consul-stories bench-dns witness-dns witness-agent witness-login witness-logql witness-rules witness-otel witness-promql witness-oidc witness-oauth2-proxy bench-auth witness-dubbo witness-nacos bench-failover bench-delay bench-restart bench-restore bench-backup-cost bench-blocks bench-waiting bench-removals bench-groups bench-scale bench-stack bench-partial witness sim sim-sanitized sim-mutants explore \
+.PHONY: all run test coverage test-firewalls test-shop instruction-baseline bench bench-general bench-raft bench-zookeeper bench-queue bench-queue-memory bench-logs bench-search bench-metrics bench-mixed bench-traces bench-fleet bench-containers bench-https nats-stories witness-nats witness-natscli bench-grpc bench-calls witness-grpc witness-logcli witness-jaeger witness-moving bench-registry bench-nacos bench-consul consul-stories bench-dns witness-dns witness-agent witness-login witness-logql witness-rules witness-otel witness-promql witness-oidc witness-oauth2-proxy bench-auth witness-dubbo witness-nacos bench-failover bench-delay bench-restart bench-restore bench-backup-cost bench-wal-archive bench-blocks bench-waiting bench-removals bench-groups bench-scale bench-stack bench-partial witness sim sim-sanitized sim-mutants explore \
 	fuzz guard-property witness-spellings explore-mutants soak chaos chaos-gateway chaos-zookeeper chaos-registry chaos-queue chaos-logs chaos-fleet chaos-containers chaos-problems chaos-healthy chaos-mutants bench-checks deb static package-build check-released check-package check-package-wire check-cluster-up check-tunnel check-tutorial check-restore check-spring check-frameworks check-environments check-guides check-compose check-postgres-ha check-backups check-arm64 install clean format pages pictures bench-console gates check-fresh help
 
 all: $(MESON_BUILD)
@@ -145,6 +145,7 @@ Benchmarks:
   bench-removals        Measure how large deletions, such as a million keys, delay writes
   bench-restart         Measure the start of a node with 256 MB, after a clean stop and after kill -9
   bench-backup-cost     Measure what a backup adds to its repository, compared with restic (needs root)
+  bench-wal-archive     Measure what the archive of PostgreSQL's log costs pgbench, and a restore of 2 GB (needs root)
   bench-restore         Measure a restore of 256 MB into three running nodes
   bench-scale           Measure idle cost, propagation and recovery with 3, 9 and 32 nodes (needs root)
   bench-search          Compare searches in GB=10 of logs with ripgrep (needs that much free memory)
@@ -535,6 +536,10 @@ bench-backup-cost: $(MESON_BUILD)
 	ninja -C build flotilla
 	python3 bench/backup_cost.py build/flotilla
 
+bench-wal-archive: $(MESON_BUILD)
+	ninja -C build flotilla
+	python3 bench/wal_archive.py build/flotilla
+
 bench-blocks: $(MESON_BUILD)
 	ninja -C build flotilla bench/queue_load
 	python3 bench/blocks.py build --gb $(GB)
@@ -654,9 +659,12 @@ check-compose: $(MESON_BUILD)
 	python3 tests/chaos/compose_projects.py build/flotilla $(STEPS)
 
 check-backups: $(MESON_BUILD) check-postgres-ha
-	ninja -C build flotilla
+	ninja -C build flotilla tests/lib/wall_clock.so
 	python3 tests/wire/backup/databases_test.py build/flotilla
+	python3 tests/wire/backup/recipes_test.py build/flotilla
+	python3 tests/wire/backup/point_in_time_test.py build/flotilla
 	python3 tests/chaos/backup_drill.py build/flotilla
+	python3 tests/chaos/lost_database.py build/flotilla
 	python3 tests/wire/backup/restore_partition_drill.py build/flotilla
 	python3 tests/wire/backup/verify_drill.py build/flotilla
 	python3 tests/wire/backup/history_drill.py build/flotilla

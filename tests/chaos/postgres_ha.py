@@ -4,7 +4,7 @@
 Usage: postgres_ha.py PROGRAM [STEP...]. The steps are in STEPS, and the default is all. Needs root, and the packages patroni, python3-consul
 and haproxy. With PATRONI_PACKAGES=DIRECTORY, the members run the Patroni that `pip install --target DIRECTORY` has installed.
 
-The stand-in for Spilo has what the template uses of that image: dash, curl, Patroni, PostgreSQL in /usr/lib/postgresql, and the user postgres,
+The stand-in for Spilo has what the recipe uses of that image: dash, curl, Patroni, PostgreSQL in /usr/lib/postgresql, and the user postgres,
 who owns /var/lib/postgresql. Source: postgres-appliance/Dockerfile and build_scripts in zalando/spilo, at the tag 4.0-p3.
 """
 
@@ -29,13 +29,14 @@ from rig import check, wait_until  # noqa: E402
 
 LIMIT_S = 300
 FAILOVER_LIMIT_S = 30
-STEPS = ["server_restart", "switchover", "partition", "machine_loss", "standby_loss", "connection", "verification",
+QUORUM_LOSS_S = 40
+STEPS = ["server_restart", "quorum_loss", "switchover", "partition", "machine_loss", "standby_loss", "connection", "verification",
          "dropped_table_without_second_member", "dropped_table",
          "dropped_table_without_first_member", "replacement", "release", "environment"]
 PATRONI_MODULES = ("patroni", "consul", "psycopg2", "psutil", "yaml", "click", "dateutil", "prettytable", "wcwidth", "urllib3", "requests", "idna",
                    "certifi", "chardet", "charset_normalizer", "six.py", "cdiff.py")
-SERVICE_FILE = """project: shop
-isolated: true
+SERVICE_FILE = """edition: 2
+project: shop
 services:
   writer:
     run: exec python3 postgres_writer.py
@@ -49,7 +50,7 @@ services:
 
 def write_spilo(directory: pathlib.Path) -> str:
     home = database_images.postgres_home()
-    replication = ("bin/pg_controldata", "bin/pg_basebackup", "bin/pg_rewind", "bin/pg_waldump", "lib/libpqwalreceiver.so")
+    replication = ("bin/pg_rewind", "bin/pg_waldump", "lib/libpqwalreceiver.so")
     tools = images.Layer().copy("/usr/bin/dash", "/usr/bin/curl", *(home / name for name in replication))
     tools.symlink("/usr/bin/sh", "dash").directory("/var/lib/postgresql", uid=999, gid=999).whiteout("/var/lib/postgresql/data")
     for name, module in (("patroni", "patroni.__main__ import main"), ("patronictl", "patroni.ctl import ctl as main")):
@@ -126,9 +127,9 @@ class Database:
         self.site.operator.write("shop/flotilla.yaml", SERVICE_FILE)
         self.site.operator.write("shop/postgres_writer.py", (ROOT / "tests/chaos/clients/postgres_writer.py").read_text())
         self.shell(f"flotilla add postgres --ha --version {database_images.postgres_home().name}")
-        self.edit_file(r"ghcr.io/zalando/spilo\S+", write_spilo(self.directory))
-        self.edit_file(r"haproxy:\S+", images.write(self.directory, [images.busybox(), images.Layer().copy("/usr/sbin/haproxy")], tag="haproxy",
-                                                    Env=[f"{images.PATH}:/usr/sbin"], User="app").reference)
+        proxy = images.write(self.directory, [images.busybox(), images.Layer().copy("/usr/sbin/haproxy")], tag="haproxy",
+                             Env=[f"{images.PATH}:/usr/sbin"], User="app")
+        self.edit_file("    ha: true\n", f"    ha: true\n    image: {write_spilo(self.directory)}\n    proxy: {{image: '{proxy.reference}'}}\n")
         self.shell("flotilla deploy; flotilla exec db-c -- patronictl list")
         check(len({volume["node"] for volume in self.volumes().values()}) == 3, "two members share a node")
         self.edit_file("    listen: none\n", f"    listen: none\n    place: {{require: node={self.volumes()['db-c']['node']}}}\n")
@@ -145,6 +146,20 @@ class Database:
     def server_restart(self) -> None:
         primary, start = self.member("Leader"), len(self.outcomes())
         self.machine_of(primary).sh("systemctl reload flotilla")
+        self.site.wait_healthy()
+        self.wait_for_commits()
+        check(self.member("Leader") == primary, "the primary has changed")
+        check(all(outcome[0] == "committed" for outcome in self.outcomes()[start:]), "an insert failed")
+
+    def quorum_loss(self) -> None:
+        """Blocks only Raft, for twice as long as the leader key lasts."""
+        primary, start = self.member("Leader"), len(self.outcomes())
+        for machine in self.site.running():
+            machine.sh("nft -f -", given="table inet drill { chain input { type filter hook input priority -300; iifname != lo tcp dport 8300 drop; }; }")
+        wait_until("no node has a leader", lambda: not any(machine.api("/v1/status/leader?stale") for machine in self.site.running()), LIMIT_S, 1)
+        time.sleep(QUORUM_LOSS_S)
+        for machine in self.site.running():
+            machine.sh("nft delete table inet drill")
         self.site.wait_healthy()
         self.wait_for_commits()
         check(self.member("Leader") == primary, "the primary has changed")
@@ -267,7 +282,7 @@ class Database:
         self.check_orders_of_members()
 
     def release(self) -> None:
-        self.edit_file("256MiB", "128MiB")
+        self.edit_file("    ha: true\n", "    ha: true\n    container: {shm_size: 128MiB}\n")
         self.shell("flotilla deploy")
 
     def environment(self) -> None:

@@ -94,7 +94,8 @@ def postgres_home() -> pathlib.Path:
 def server_layer(program: str) -> images.Layer:
     if program == "postgres":
         home = postgres_home()
-        programs = ("postgres", "initdb", "pg_ctl", "pg_isready", "psql", "pg_dump", "pg_dumpall")
+        programs = ("postgres", "initdb", "pg_ctl", "pg_isready", "psql", "pg_dump", "pg_dumpall", "pg_restore", "pg_basebackup",
+                    "pg_controldata")
         layer = base_layer("postgres", "postgres", '"$PGDATA"', POSTGRES)
         layer.copy(*(home / "bin" / name for name in programs), *(home / "lib" / f"{name}.so" for name in ("plpgsql", "dict_snowball", "citext")),
                    f"/usr/share/postgresql/{home.name}", "/usr/share/zoneinfo/UTC", skip=["man"])
@@ -124,5 +125,6 @@ def write(directory: pathlib.Path, program: str, version: str = "", layers: Sequ
 
 
 def replace_images(text: str, directory: pathlib.Path) -> str:
-    """Returns the service file with a stand-in for each official image that it names."""
+    """Returns the service file with a stand-in for each official image that it names, or that a line with `database` stands for."""
+    text = re.sub(r"(?m)^( +)database: (\w+:\S+)$(?!\n +ha: true)", r"\g<0>\n\1image: \2", text)
     return re.sub(r"(?<=image: )(postgres|mysql|mariadb|redis):\S+", lambda found: str(write(directory, found[1]).reference), text)

@@ -42,7 +42,8 @@ from wall_clock import WallClock  # noqa: E402
 PROJECT_STEPS: dict[str, Callable[[Turn], None]] = {step.__name__: step for step in (
     steps_project.release, steps_project.broken_release, steps_project.roll_back, steps_project.roll_back_project, steps_project.scale,
     steps_project.restart_database, steps_project.new_secret, steps_project.change_database_password, steps_project.rename_service,
-    steps_project.rename_database, steps_project.remove_service, steps_backup.restore, steps_backup.verify_backup)}
+    steps_project.rename_database, steps_project.remove_service, steps_backup.restore, steps_backup.restore_to_time,
+    steps_backup.verify_backup)}
 CLUSTER_STEPS: dict[str, Callable[[Turn], None]] = {step.__name__: step for step in (
     steps_backup.back_up, steps_backup.copy_to_staging, steps_backup.add_offsite_backups, steps_cluster.preview, steps_cluster.drain,
     steps_cluster.upgrade, steps_cluster.rotate_cluster_secret, steps_cluster.replace_machine, steps_cluster.lose_machine, steps_cluster.weeks_pass)}
@@ -230,7 +231,7 @@ def main(args: argparse.Namespace, directory: pathlib.Path) -> int:
     site = production.Production(private_network=False, certificate_lifetime_s=3650 * DAY_S, program=first_program, disk_bytes=DISK_BYTES,
                                  clock=WallClock(shutil.copy(args.clock_library, directory), directory / "clock"))
     with site:
-        world = World(site, logs, args.enable)
+        world = World(site, logs)
         started: list[Step] = []
 
         def run_all() -> None:

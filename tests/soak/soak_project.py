@@ -68,7 +68,8 @@ def generate(world: World, images: pathlib.Path) -> None:
     operator.run("cp", "-r", SOURCE, "shop")
     world.succeed("init", "--host", DOMAIN, directory="shop")
     world.succeed("add", "postgres", directory="shop")
-    text = database_images.replace_images(operator.run("cat", "shop/flotilla.yaml"), images)
+    text = operator.run("cat", "shop/flotilla.yaml")
+    world.database_image = database_images.write(images, "postgres").reference
     for old, new in EDITS.items():
         check(old in text, f"the generated service file lacks {old!r}")
         text = text.replace(old, new)
@@ -91,5 +92,8 @@ def write_checkout(world: World, environment: Environment, version: str | None =
     text, database = world.service_file, environment.names["db"]
     for original, name in environment.names.items():
         text = re.sub(rf"(?m)^( +){original}:$", rf"\1{name}:", text)
+    former = "\n    renamed_from: db" if database != "db" else ""
+    text = text.replace("image: postgres:17", f"image: {world.database_image}")
+    text = text.replace("database: postgres:17", f"database: postgres:17\n    image: {world.database_image}{former}")
     (directory / "flotilla.yaml").write_text(text.replace("needs: [db", f"needs: [{database}").replace("${DB_", f"${{{database.upper()}_"))
     (directory / "version").write_text(version or environment.version)

@@ -19,7 +19,6 @@ from production import DOMAIN, Machine, Production
 from rig import Failure
 from soak_model import Backup, Ledger
 from soak_schedule import ENVIRONMENTS
-from waiting import WAITING
 
 MARKER = "s0akMARKer"  # is in every row, message, upload, call and secret
 RECOVERY_S = 150  # for the cluster to recover from any fault; instances wait up to 60 s between restarts
@@ -90,13 +89,14 @@ class Environment:
 class World:
     """A step holds a slot's lock while it turns off, freezes or replaces the machine `members[slot]`."""
 
-    def __init__(self, site: Production, logs: pathlib.Path, enabled: Sequence[str]) -> None:
-        self.site, self.logs, self.enabled = site, logs, enabled
+    def __init__(self, site: Production, logs: pathlib.Path) -> None:
+        self.site, self.logs = site, logs
         self.members = list(site.machines)
         self.slot_locks = [threading.Lock() for _ in self.members]
         self.node_names: dict[Machine, str] = {}
         self.environments = {name: Environment(name) for name in ENVIRONMENTS}
-        self.service_file = ""
+        self.service_file = ""  # with the official image of the database
+        self.database_image = ""
         self.has_edition = False  # the latest release writes a file without it
         self.disturbances: list[Disturbance] = []
         self.backups: set[Backup] = set()  # every complete backup that was ever listed
@@ -111,10 +111,6 @@ class World:
         self.failures: list[BaseException] = []
         self.has_ended = threading.Event()
         self.start = time.monotonic()
-
-    def is_enabled(self, name: str) -> bool:
-        """Returns whether a row of waiting.py is on. A name without a row is an error, so a deleted row leaves no condition behind."""
-        return bool(WAITING[name]) and name in self.enabled
 
     def now(self) -> float:
         """Returns the time on the machines' wall clock."""

@@ -12,6 +12,7 @@ from soak_world import MARKER, Environment, Result, World, require
 
 LIST_ROW = re.compile(r"(?m)^([0-9a-f]{8}) +(\S+ \S+) UTC \([^)]*\) +complete +(\S+) +(.*)$")
 VOLUMES = {"db": "db-data", "uploads": "uploads"}
+CLOCK_CONVERSION_S = 2  # containers do not follow the test's clock, so the archiver converts their times
 LEDGERS = {"db": ("row", "delivery"), "uploads": ("upload",)}
 
 
@@ -107,6 +108,26 @@ def restore(turn: Turn) -> None:
         result = turn.run("backups", "restore", *environment.flags, environment.names[service], promise=2, after_kill=after_kill)
     require(1, "Later changes are lost" in result.output, f"the restore has not named its loss: {result}")
     allow_loss(turn, environment, service, since)
+
+
+def restore_to_time(turn: Turn) -> None:
+    """Every row that was acknowledged before the time must survive. A restore just before this one leaves a gap in the archive."""
+    world, environment = turn.world, turn.environment
+    name = f"{environment.project}-{VOLUMES['db']}"
+
+    def await_archive() -> None:
+        now = datetime.datetime.fromtimestamp(world.now(), datetime.timezone.utc).isoformat()
+        world.eventually(2, lambda: not any(volume["name"] == name and volume["backup"].get("archive", {}).get("last", "") > now
+                                            for volume in world.api("/v1/fleet/volumes")["volumes"]) and f"the archive of {name} is behind")
+
+    await_archive()
+    time = world.now()
+    await_archive()
+    with turn.outage(f"the database of {environment.name} is restored to a time", environment):
+        turn.run("backups", "restore", *environment.flags, environment.names["db"], "--at",
+                 datetime.datetime.fromtimestamp(time, datetime.timezone.utc).isoformat(), promise=2,
+                 after_kill=lambda: soak_promises.wait_for_services(world, environment))
+    allow_loss(turn, environment, "db", time - CLOCK_CONVERSION_S)
 
 
 def copy_to_staging(turn: Turn) -> None:

@@ -15,6 +15,7 @@ from soak_world import Disturbance, Environment, World
 
 BINARY = "/usr/local/bin/flotilla"
 SECRET = "/etc/flotilla/secret"
+LOSS_LIMIT_S = 60
 
 
 def read_node_names(world: World) -> None:
@@ -98,8 +99,10 @@ def lose_machine(turn: Turn) -> None:
         steps_backup.back_up(turn)
         machine, node = world.members[turn.step.slot], world.node_names[world.members[turn.step.slot]]
         lost = [one["name"] for one in world.api("/v1/fleet/volumes")["volumes"] if one["node"] == node]
+        if any(name.endswith("-db-data") for name in lost):
+            world.sleep(LOSS_LIMIT_S + 10)  # the backup alone must not be enough
         with world.slot_locks[turn.step.slot], turn.outage(f"{machine} is lost with {lost}", *environments):
-            kept_until = {"db": world.now() - 60 if world.is_enabled("lost_machine_loses_a_minute") else 0, "uploads": 0}
+            kept_until = {"db": world.now() - LOSS_LIMIT_S, "uploads": 0}
             machine.power_off()
             world.eventually(6, lambda: f"{node} is unreachable" not in str(soak_promises.listed_problems(world)) and f"{node} is not named")
             if lost:

@@ -2,7 +2,8 @@
  *
  *   GET /v1/flotilla/offsite                       the schedule and its last result
  *   PUT /v1/flotilla/offsite/backup/VOLUME         records a volume's backup
- *   PUT /v1/flotilla/offsite/verification/VOLUME   records the verification of one */
+ *   PUT /v1/flotilla/offsite/verification/VOLUME   records the verification of one
+ *   PUT /v1/flotilla/offsite/archive/VOLUME        records the state of a volume's WAL archive */
 #include "api/api_describe.h"
 #include "app_api/app_api.h"
 #include "backup_scheduler/backup_scheduler.h"
@@ -84,6 +85,9 @@ static void propose_result(const struct web_ask *request, enum fleet_backup_resu
         .result = json_member_text(body, "result"),
         .detail = json_member_text(body, kind == FLEET_BACKUP_TAKEN ? "where" : "detail")};
     struct buf command;
+    result.first_ms = (clk_ms)json_integer_value(json_object_get(body, "first_ms"));
+    result.last_ms = (clk_ms)json_integer_value(json_object_get(body, "last_ms"));
+    result.position = (uint64_t)json_integer_value(json_object_get(body, "position"));
     if (text_parse_utc(json_member_text(body, "time"), &result.time_ms) != ERR_OK) {
         web_refuse(request->frontend, request->http, ERR_BAD_INPUT,
                    "expected a JSON object with the field \"time\" in RFC 3339 format");
@@ -99,18 +103,21 @@ void api_put_volume_backup_result(const struct web_ask *request)
 {
     const size_t slash = bytes_find(request->rest, '/');
     const struct bytes kind = bytes_of(request->rest.data, slash);
-    const bool is_backup = bytes_eq_str(kind, "backup");
+    const enum fleet_backup_result_kind result = bytes_eq_str(kind, "backup") ? FLEET_BACKUP_TAKEN
+                                                 : bytes_eq_str(kind, "archive")
+                                                     ? FLEET_BACKUP_ARCHIVED
+                                                     : FLEET_BACKUP_VERIFIED;
     struct err_note note = {{0}};
     json_t *body = NULL;
-    if (slash + 1 >= request->rest.len || (!is_backup && !bytes_eq_str(kind, "verification"))) {
+    if (slash + 1 >= request->rest.len ||
+        (result == FLEET_BACKUP_VERIFIED && !bytes_eq_str(kind, "verification"))) {
         web_refuse_path(request->frontend, request->http);
     } else if (node_level(request->frontend->web->node) < LEVEL_FIFTH) {
         web_refuse(request->frontend, request->http, ERR_UNSUPPORTED, WEB_NOT_YET);
     } else if (json_in_parse(request->http->body, 2, &body, &note) != ERR_OK) {
         web_refuse(request->frontend, request->http, ERR_BAD_INPUT, "%s", note.text);
     } else {
-        propose_result(request, is_backup ? FLEET_BACKUP_TAKEN : FLEET_BACKUP_VERIFIED,
-                       bytes_from(request->rest, slash + 1), body);
+        propose_result(request, result, bytes_from(request->rest, slash + 1), body);
     }
     json_decref(body);
 }

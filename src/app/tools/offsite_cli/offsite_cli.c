@@ -48,7 +48,7 @@ static const struct flag FLAGS_BACKUP[] = {
     {"idle-timeout", FLAG_SECONDS, "DURATION", "Skip a volume whose command has no output for this long (default 1h)", AT(idle_timeout_s)},
     FLAG_LOGS, FLAG_CONNECTION};
 static const struct flag FLAGS_SCHEDULE[] = {
-    {"cron", FLAG_TEXT, "SCHEDULE", "Times of the backups, in UTC (at first \"" OFFSITE_SCHEDULE_DEFAULT "\")", AT(schedule)},
+    {"cron", FLAG_TEXT, "SCHEDULE", "Times of the backups, in UTC (at first \"" BACKUP_SCHEDULE_DEFAULT "\")", AT(schedule)},
     {"keep", FLAG_NUMBER, "N", "Number of complete backups to keep (at first 14, or as many as exist)", AT(keep)},
     FLAG_LOGS, FLAG_SECRET, FLAG_CONNECTION};
 static const struct flag FLAGS_UNSCHEDULE[] = {CLI_FLAG_YES, FLAG_SECRET, FLAG_CONNECTION};

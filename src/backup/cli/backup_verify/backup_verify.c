@@ -6,6 +6,7 @@
 #include "fleet_cli/cli_volume.h"
 #include "json_in/json_in.h"
 #include "volume_restore/volume_restore.h"
+#include "wal_archive/wal_archive.h"
 
 #include <errno.h>
 #include <fcntl.h>
@@ -169,8 +170,10 @@ static int mark_between_backups(struct verification *v, bool has_passed)
 }
 
 /* Runs the checks with standard error in a file, from which the recorded reason is taken. */
-static enum verification_result verify_capturing_errors(struct verification *v,
-                                                        const char **ret_reason)
+static enum verification_result
+verify_capturing_errors(struct verification *v,
+                        enum verification_result (*check)(struct verification *v),
+                        const char **ret_reason)
 {
     const int errors = memfd_create("errors", MFD_CLOEXEC);
     const int saved = fcntl(STDERR_FILENO, F_DUPFD_CLOEXEC, 0);
@@ -178,12 +181,38 @@ static enum verification_result verify_capturing_errors(struct verification *v,
     if (saved < 0 || dup2(errors, STDERR_FILENO) < 0) {
         *ret_reason = strerrordesc_np(errno);
     } else {
-        result = choose_and_check_backup(v);
+        result = check(v);
         (void)dup2(saved, STDERR_FILENO);
         *ret_reason = result != VERIFICATION_PASSED ? print_errors(&v->o, errors) : v->caveat;
     }
     (void)close(saved);
     (void)close(errors);
+    return result;
+}
+
+static enum verification_result replay_archive(struct verification *v)
+{
+    json_t *part = NULL;
+    return wal_archive_find_part(&v->o, v->volume, WAL_CHAIN_LATEST, &part) == CLIENT_OK
+               ? backup_verify_dump(&v->o, v->volume, part)
+               : VERIFICATION_NOT_VERIFIED;
+}
+
+/* Passes for a volume without an archive. Sets `*ret_reason` for any other result. */
+static enum verification_result verify_archive(struct offsite_command_context *o,
+                                               const json_t *volume, const char **ret_reason)
+{
+    struct verification v = {.o = *o, .volume = volume, .caveat = ""};
+    const json_t *record = json_object_get(json_object_get(volume, "backup"), "archive");
+    const char *reason = "";
+    if (wal_archive_service_of(volume) == NULL || json_object_get(record, "last") == NULL ||
+        o->options->backup != NULL || o->options->cluster != NULL) {
+        return VERIFICATION_PASSED;
+    }
+    const enum verification_result result = verify_capturing_errors(&v, replay_archive, &reason);
+    if (result != VERIFICATION_PASSED) {
+        *ret_reason = offsite_sprintf(o, OFFSITE_OF_ARCHIVE "%s", reason);
+    }
     return result;
 }
 
@@ -200,14 +229,18 @@ static int verify_one_backup(struct offsite_command_context *o, const json_t *vo
                              .id = client_text(json_object_get(volume, "backup"), "id"),
                              .caveat = ""};
     const char *reason = "";
-    const enum verification_result result = verify_capturing_errors(&v, &reason);
+    enum verification_result result = verify_capturing_errors(&v, choose_and_check_backup, &reason);
     const bool is_marked = result != VERIFICATION_NOT_VERIFIED &&
                            mark_between_backups(&v, result == VERIFICATION_PASSED) == CLIENT_OK;
-    const int code = is_marked && result == VERIFICATION_PASSED ? CLIENT_OK : CLIENT_FAILED;
+    int code = is_marked && result == VERIFICATION_PASSED ? CLIENT_OK : CLIENT_FAILED;
     *ret_has_expired = code == CLIENT_OK && !is_backup_listed(&v);
     if (*ret_has_expired) {
         offsite_print("volume %s: the repository no longer lists backup %s", v.name, v.id);
         return CLIENT_FAILED;
+    }
+    if (code == CLIENT_OK) { /* the dump keeps its mark, whatever becomes of the archive */
+        result = verify_archive(o, volume, &reason);
+        code = result == VERIFICATION_PASSED ? CLIENT_OK : CLIENT_FAILED;
     }
     offsite_print("volume %s: %s%s%s", v.name, PRINTED[result], reason[0] != '\0' ? ": " : "",
                   reason);

@@ -200,10 +200,15 @@ static enum verification_result load_and_query(struct scratch_copy *s)
         return report_stopped_copy(s);
     }
     /* The dump is streamed, because this node may have no space for it. */
-    if (offsite_pipe_part_to_command(
-            o, "the dump", s->part,
-            offsite_service_command_spec(o, s->loader.name, restore, OFFSITE_INNER_STAGES)) !=
-        CLIENT_OK) {
+    if (offsite_is_replay(s->part)) {
+        if (offsite_replay(o, &s->loader, "the archive", s->part) == CLIENT_OK) {
+            return VERIFICATION_PASSED;
+        }
+        failed = "the recovery";
+    } else if (offsite_pipe_part_to_command(o, "the dump", s->part,
+                                            offsite_service_command_spec(o, s->loader.name, restore,
+                                                                         OFFSITE_INNER_STAGES)) !=
+               CLIENT_OK) {
         failed = "backup.restore";
     } else if (cli_fleet_field_is_truthy(backup, "verify") &&
                offsite_run_child(o, &query) != CLIENT_OK) {
@@ -236,7 +241,10 @@ static enum verification_result verify_on_node(struct scratch_copy *s, const jso
                               json_pack("{s:[s+]}", "require", "node=", name));
     /* As in a restore, a second attempt hides the image's initialization scripts. */
     for (bool is_due = true; is_due;) {
-        offsite_print("Loading the dump into %s on %s, without a network", s->loader.name, name);
+        offsite_print("%s %s on %s, without a network",
+                      offsite_is_replay(s->part) ? "Replaying the archive in"
+                                                 : "Loading the dump into",
+                      s->loader.name, name);
         const pid_t holder = start_session_holder(s);
         if (holder < 0) {
             (void)client_fail(s->o->client, CLIENT_FAILED, "cannot create a process");
@@ -296,6 +304,9 @@ enum verification_result backup_verify_dump(struct offsite_command_context *o, c
         return result;
     }
     s.target = offsite_sprintf(o, CLI_FLEET_SERVICES "/%s", s.loader.name);
+    if (offsite_is_replay(part)) {
+        offsite_disable_server(&s.loader);
+    }
     make_standalone(o, s.loader.file);
     for (int pass = 0; pass < 2; pass++) {
         JSON_IN_FOREACH (node, json_object_get(listing, "nodes")) {

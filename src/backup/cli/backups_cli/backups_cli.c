@@ -55,7 +55,7 @@ static const struct flag FLAGS_STATUS[] = {CLI_FLAGS_SCOPED};
 static const struct flag FLAGS_PLAIN[] = {FLAGS_VERB};
 static const struct flag FLAGS_UNSCHEDULE[] = {CLI_FLAG_YES, FLAG_CONNECTION};
 static const struct flag FLAGS_SCHEDULE[] = {
-    {"cron", FLAG_TEXT, "SCHEDULE", "Times of the backups, in UTC (at first \"" OFFSITE_SCHEDULE_DEFAULT "\")", AT(schedule)},
+    {"cron", FLAG_TEXT, "SCHEDULE", "Times of the backups, in UTC (at first \"" BACKUP_SCHEDULE_DEFAULT "\")", AT(schedule)},
     {"keep", FLAG_NUMBER, "N", "Number of complete backups to keep (at first 14, or as many as exist)", AT(keep)},
     {"logs", FLAG_SWITCH, NULL, "Include logs, metrics and traces", AT(logs)},
     FLAGS_VERB};
@@ -64,6 +64,7 @@ static const struct flag FLAGS_SCHEDULE[] = {
 static const struct flag FLAGS_VERIFY[] = {FLAG_PROJECT, FLAG_BACKUP, FLAG_WAIT, FLAGS_VERB};
 
 static const struct flag FLAGS_RESTORE[] = {
+    {"at", FLAG_TEXT, "TIME", "Restore PostgreSQL to this time, such as \"10 minutes ago\", \"2027-01-03 14:05 UTC\" or \"deployment 12\"", AT(at)},
     {"node", FLAG_TEXT, "NODE", "Restore on this node (default: the volume's node, or another one if that is lost)", AT(node)},
     {"lost", FLAG_SWITCH, NULL, "Restore all volumes whose node is unreachable or was removed", AT(lost)},
     {"old-machine-is-off", FLAG_SWITCH, NULL, "Confirm that the machine of the volume's lost node is turned off", AT(old_machine_is_off)},
@@ -109,10 +110,17 @@ static const struct cli_command COMMANDS[] = {
      "when they are ready again. If their node is lost, it removes that node and chooses another one.\n"
      "After an interruption, run it again. Asks for confirmation on a terminal.\n",
      "  flotilla backups restore db\n"
+     "  flotilla backups restore db --at \"10 minutes ago\"\n"
      "  flotilla backups restore --lost\n"
      "  flotilla backups restore shop/db --to shop-staging/db\n"
      "  flotilla backups restore --stream ORDERS --as ORDERS_OLD\n",
      FLAGS_OF(FLAGS_RESTORE), VERB_ACTION(run_restore, 0, FLAGS_ANY_COUNT)},
+    {"backups load", "DATABASE FILE", "Replace the data of a database with your own dump",
+     "The file is the output of pg_dump (SQL or the custom format), of mysqldump for one database, or an RDB\n"
+     "file of Redis, and may be compressed with gzip. The database is stopped while the dump loads, and keeps\n"
+     "its data if that fails. Asks for confirmation on a terminal.\n",
+     "  flotilla backups load db heroku.dump\n",
+     FLAGS_OF(FLAGS_UNDO), CLI_PRIVILEGED_ACTION(volume_restore_load, 2, 2)},
     {"backups undo", "SERVICE|VOLUME", "Bring back the data that a restore or volume rm has replaced",
      "Includes all volumes that were restored together. The replaced data is kept in turn, so a second undo\n"
      "reverses the first. For older data, name its directory from flotilla volume ls. The command needs\n"

@@ -9,6 +9,7 @@
 #include "process/program.h"
 #include "shim/exec.h"
 #include "tunnel_client/tunnel_client.h"
+#include "wal_archive/wal_archive.h"
 
 #include <poll.h>
 #include <pthread.h>
@@ -25,7 +26,8 @@ enum {
     STREAM_ERRORS, /* with a terminal, this is also the verb's input */
     STREAM_COUNT,
     EXIT_SIGNAL_BASE = 128,
-    END_OF_FILE_KEY = 4
+    END_OF_FILE_KEY = 4,
+    ARCHIVER_CHUNK_BYTES = 64 * 1024
 };
 
 static int send_exit_frame(int code, const char *message)
@@ -217,6 +219,21 @@ static int run_relay(int argc, char **argv)
     return tunnel_client_finish(tunnel);
 }
 
+static int run_archiver(int argc, char **argv)
+{
+    struct offsite_options options = {0};
+    struct arena arena;
+    const struct cli_call call = {.title = "flotilla backups archive", .arena = &arena};
+    struct cli_work work = {.call = &call,
+                            .own = &options,
+                            .words = {.at = (const char **)(void *)argv, .count = (size_t)argc}};
+    CLIENT_TRY(client_open(&work.client, call.title, NULL, CLIENT_TIMEOUT_S));
+    arena_init(&arena, ARCHIVER_CHUNK_BYTES, SIZE_MAX);
+    const int code = offsite_run_with_key_file(&work, NULL, wal_archiver_run);
+    arena_done(&arena);
+    return code;
+}
+
 void backups_helper_main(int argc, char **argv)
 {
     static const struct {
@@ -224,7 +241,8 @@ void backups_helper_main(int argc, char **argv)
         int (*run)(int argc, char **argv);
     } HELPERS[] = {{BACKUP_COMMAND_FLAG, run_session},
                    {BACKUP_COPIES_FLAG, backups_serve_copies},
-                   {BACKUP_RELAY_FLAG, run_relay}};
+                   {BACKUP_RELAY_FLAG, run_relay},
+                   {BACKUP_ARCHIVER_FLAG, run_archiver}};
 
     for (size_t i = 0; i < COUNT_OF(HELPERS) && argc > 1; i++) {
         if (strcmp(argv[1], HELPERS[i].flag) == 0) {

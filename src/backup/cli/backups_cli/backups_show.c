@@ -5,6 +5,7 @@
 #include "fleet_cli/cli_volume.h"
 #include "grid/grid.h"
 #include "json_in/json_in.h"
+#include "wal_archive/wal_archive.h"
 
 #include <stdio.h>
 
@@ -23,6 +24,42 @@ static void add_verification_cell(struct grid *grid, const json_t *volume, const
     }
 }
 
+/* Prints the age of the newest data that would survive the loss of the volume's machine. */
+static void add_risk_cell(struct grid *grid, const json_t *volume, const char *key)
+{
+    const json_t *backup = json_object_get(volume, key);
+    const json_t *archive = json_object_get(backup, "archive");
+    const bool has_archive = wal_archive_service_of(volume) != NULL &&
+                             client_number(archive, "node_id") != client_number(volume, "node_id");
+    const uint64_t safe_ms = max_u64(
+        cli_fleet_field_is(backup, "state", "separate") ? cli_fleet_time_field(backup, "time") : 0,
+        has_archive ? cli_fleet_time_field(archive, "last") : 0);
+    char age[TEXT_DURATION_MAX];
+    if (cli_fleet_field_is_truthy(volume, "replica_group")) {
+        grid_cell(grid, "replicated");
+    } else if (safe_ms == 0) {
+        grid_cell(grid, "everything");
+    } else {
+        grid_cell(grid, "last %s", cli_fleet_format_age(safe_ms, age));
+    }
+}
+
+static void print_archive(const json_t *volume)
+{
+    const json_t *archive = json_object_get(json_object_get(volume, "backup"), "archive");
+    const char *first = client_text(archive, "first");
+    const char *last = client_text(archive, "last");
+    const size_t time_at = strlen("2027-01-03T");
+    if (strlen(first) > time_at && strlen(last) > time_at) {
+        offsite_print("Archive of %s: from %.10s %.8s to %.10s %.8s UTC",
+                      client_text(volume, "name"), first, first + time_at, last, last + time_at);
+    }
+    if (cli_fleet_field_is_truthy(archive, "detail")) {
+        offsite_print("Archive of %s: %s", client_text(volume, "name"),
+                      client_text(archive, "detail"));
+    }
+}
+
 static int print_status(const struct cli_work *work, json_t *status, json_t *volumes)
 {
     static const struct cli_column COLUMNS[] = {
@@ -30,6 +67,7 @@ static int print_status(const struct cli_work *work, json_t *status, json_t *vol
         {"NODE", "node", cli_field_cell},
         {"LAST BACKUP", "backup", cli_volume_backup_cell},
         {"VERIFICATION", "backup", add_verification_cell},
+        {"AT RISK", "backup", add_risk_cell},
     };
     if (work->options.json) {
         (void)json_object_set(status, "volumes", volumes);
@@ -51,6 +89,7 @@ static int print_status(const struct cli_work *work, json_t *status, json_t *vol
             offsite_print("Verification of %s: %s", client_text(volume, "name"),
                           client_text(last, "detail"));
         }
+        print_archive(wal_archive_service_of(volume) != NULL ? volume : NULL);
     }
     return CLIENT_OK;
 }

@@ -13,6 +13,7 @@
 #include "json_in/json_member.h"
 #include "secret_store/secret_store.h"
 #include "token_cache/token_cache_offsite.h"
+#include "wal_archive/wal_archive.h"
 
 #include <dirent.h>
 #include <errno.h>
@@ -359,6 +360,34 @@ static bool is_part_needed(const struct cluster_restore *r, const json_t *part)
             !offsite_is_empty_archive(part));
 }
 
+static int replace_volume(struct offsite_command_context *o, const char *name, json_t *part,
+                          const char *node)
+{
+    return offsite_replace_volumes(o,
+                                   offsite_keep_json_until_exit(o, json_pack("{s:O}", name, part)),
+                                   offsite_keep_json_until_exit(o, json_pack("{s:s}", name, node)));
+}
+
+/* Without --backup, a database gets its last archived commits. A broken archive must not prevent
+ * the restore of the cluster. */
+static int restore_newest_data(const struct cluster_restore *r, const char *name, json_t *part,
+                               const char *node)
+{
+    json_t *newer = json_is_true(json_object_get(r->journal, "avoids_failed"))
+                        ? wal_archive_find_newer_part(r->o, name, part)
+                        : NULL;
+    if (newer != NULL && replace_volume(r->o, name, newer, node) == CLIENT_OK) {
+        return CLIENT_OK;
+    }
+    if (newer != NULL) {
+        (void)client_fail(r->o->client, CLIENT_OK,
+                          "warning: volume %s gets only its last dump; for later commits, use "
+                          "flotilla backups restore --at",
+                          name);
+    }
+    return replace_volume(r->o, name, part, node);
+}
+
 /* Skips a volume that fails. */
 static int restore_volumes(const struct cluster_restore *r, bool dumps)
 {
@@ -378,9 +407,7 @@ static int restore_volumes(const struct cluster_restore *r, bool dumps)
         CLIENT_TRY(offsite_api_get_json(o, CLI_FLEET_NODES, &list));
         const char *node = choose_new_node_for_volumes(r, json_object_get(list, "nodes"),
                                                        client_text(part, "node"));
-        if (offsite_replace_volumes(
-                o, offsite_keep_json_until_exit(o, json_pack("{s:O}", name, part)),
-                offsite_keep_json_until_exit(o, json_pack("{s:s}", name, node))) == CLIENT_OK) {
+        if (restore_newest_data(r, name, part, node) == CLIENT_OK) {
             CLIENT_TRY(mark_step_done_in_journal(r, step));
         }
     }

@@ -6,6 +6,7 @@ cli_sources += files(
   'offsite_copies.c',
   'offsite_loader.c',
   'offsite_process.c',
+  'offsite_replay.c',
   'offsite_repository.c',
   'offsite_restic.c',
   'offsite_retention.c',

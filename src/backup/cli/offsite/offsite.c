@@ -218,7 +218,7 @@ int offsite_set_schedule(struct offsite_command_context *o)
                                                              : json_member_is_true(status, "logs");
     json_t *settings = offsite_keep_json_until_exit(
         o, json_pack("{s:s,s:I,s:b}", "schedule",
-                     schedule[0] != '\0' ? schedule : OFFSITE_SCHEDULE_DEFAULT, "keep",
+                     schedule[0] != '\0' ? schedule : BACKUP_SCHEDULE_DEFAULT, "keep",
                      (json_int_t)min_u64(keep, UINT32_MAX), "logs", logs));
     if (resets && options->keep == 0 && keep != OFFSITE_KEEP_DEFAULT) {
         offsite_print("The retention stays, because only --keep changes it.");

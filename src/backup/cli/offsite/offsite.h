@@ -26,7 +26,11 @@
  *   unsafe       [{"system", "path"}] of the databases whose files were copied as they were
  *   open         true if the files are those of a database server that had not shut down
  *   crashed      true if no service ran, and one of those databases had not shut down
- *   left_out     [{"system", "path"}] of the database that the dump replaces */
+ *   left_out     [{"system", "path"}] of the database that the dump replaces
+ *
+ * Two kinds of parts exist only during a restore. Both have a "service". A user's
+ * own dump has its local "file", and the command "load". A part from the archive of logs has
+ * the streams "base" and "pieces", and the arguments of the recipe's operation "replay". */
 #ifndef OFFSITE_OFFSITE_H
 #define OFFSITE_OFFSITE_H
 
@@ -39,15 +43,16 @@
 #include <limits.h>
 #include <sys/types.h>
 
-#define OFFSITE_STATUS           "/v1/flotilla/offsite"
-#define OFFSITE_MEMBERS          "/v1/flotilla/members"
-#define OFFSITE_SECRETS          "/v1/fleet/secrets/"
-#define OFFSITE_TAG              "flotilla"
-#define OFFSITE_PART_TAG         "flotilla-part"
-#define OFFSITE_MARK_TAG         "flotilla-verified"
-#define OFFSITE_FAILED_TAG       "flotilla-failed"
-#define OFFSITE_SCHEDULE_DEFAULT "0 3 * * *"
-#define OFFSITE_PART_PATH        "/data"
+#define OFFSITE_STATUS     "/v1/flotilla/offsite"
+#define OFFSITE_MEMBERS    "/v1/flotilla/members"
+#define OFFSITE_SECRETS    "/v1/fleet/secrets/"
+#define OFFSITE_TAG        "flotilla"
+#define OFFSITE_PART_TAG   "flotilla-part"
+#define OFFSITE_MARK_TAG   "flotilla-verified"
+#define OFFSITE_FAILED_TAG "flotilla-failed"
+/* Begins the detail of a verification whose backup has passed, but whose archive has not. */
+#define OFFSITE_OF_ARCHIVE "the archive: "
+#define OFFSITE_PART_PATH  "/data"
 /* Main snapshots are ordered by the number after this tag, because a clock may have been wrong. */
 #define OFFSITE_SEQUENCE_TAG "sequence:"
 /* A main snapshot has this tag for each of its volumes, except in older backups. */
@@ -80,6 +85,7 @@ struct offsite_options {
     const char *known_hosts;
     const char *schedule;
     const char *backup;
+    const char *at;
     const char *cluster;
     const char *node;
     const char *project;
@@ -119,6 +125,7 @@ struct offsite_command_context {
         *volume_names;      /* an object of the volumes that offsite_backup stores; NULL for all */
     const char *cluster_id; /* of the cluster that is being backed up */
     bool pads_archives;     /* false while nodes of an older version must be able to restore */
+    bool is_archive;        /* restic uses the location's archive of logs (wal_archive.h) */
     /* an array of everything that offsite_keep_json_until_exit was given */
     json_t *owned;
     const char *secret_file; /* passed to child commands; may be NULL */
@@ -137,6 +144,7 @@ struct offsite_child_process_spec {
     const char *cwd;
     const char *owner_of; /* if not NULL, the child runs as the owner of this path */
     const char *activity; /* if not NULL, this is reported while the child keeps running */
+    bool is_urgent;       /* restic keeps the normal priority */
     int input;
     int output;
 };
@@ -232,6 +240,16 @@ int offsite_avoid_failed_part(struct offsite_command_context *o, json_t *parts,
 /* Runs offsite_backup for the off-site repository, or for each node's repository. */
 int offsite_back_up_to_location(struct offsite_command_context *o);
 
+/* For a context with `is_archive`. Chooses the repository for the log of `volume`, a row of the
+ * list of volumes, and creates it if it does not exist. Its node is 0 for the off-site one. */
+int offsite_prepare_archive(struct offsite_command_context *o, const json_t *volume,
+                            uint32_t *ret_host);
+/* Makes `o` use the repository on that node, unless `host` is 0. */
+int offsite_select_host(struct offsite_command_context *o, uint32_t host);
+
+/* Takes `result`, and stores it as the volume's record of this kind. Only warns of a failure. */
+void offsite_put_record(struct offsite_command_context *o, const char *kind, const char *volume,
+                        json_t *result);
 /* These two update the volumes' records (fleet_volume_backup.h), and only warn of a failure. The
  * first records each part of `index` that is not from an earlier backup. */
 void offsite_record_backup(struct offsite_command_context *o, const json_t *index, const char *id);
@@ -242,6 +260,9 @@ void offsite_record_verification(struct offsite_command_context *o, const char *
 
 /* ---- offsite_restic.c ------------------------------------------------------------------------ */
 
+/* Returns the last line of the child's output as JSON, or NULL after any failure. */
+json_t *offsite_run_child_for_json(struct offsite_command_context *o,
+                                   struct offsite_child_process_spec child);
 /* Returns the number in the snapshot's OFFSITE_SEQUENCE_TAG, or 0 if it has none. */
 uint64_t offsite_sequence_of(const json_t *snapshot);
 /* Returns the repository's snapshots with the tag, newest first, as restic describes them. */

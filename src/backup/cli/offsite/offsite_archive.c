@@ -5,7 +5,7 @@
  * later cuts. At each boundary that the node marks (volume_live.h), this file therefore inserts
  * *padding*: 512 KiB without zeros, and then zeros. The padding is a pax comment, which tar ignores
  * and which compresses to a few bytes. */
-#include "offsite/offsite.h"
+#include "offsite/offsite_loader.h"
 
 #include "archive/tar_reader.h"
 #include "file/file.h"
@@ -355,6 +355,9 @@ int offsite_fetch_path(struct offsite_command_context *o, const char *label, con
 int offsite_fetch_part(struct offsite_command_context *o, const char *label, const json_t *part,
                        int to)
 {
+    if (offsite_is_replay(part)) {
+        return offsite_fetch_replay(o, label, part, to);
+    }
     return json_is_true(json_object_get(part, "padded"))
                ? offsite_fetch_path(o, label, part, "", to)
                : offsite_fetch_stream(o, label, part, NULL, to);

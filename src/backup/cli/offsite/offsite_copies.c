@@ -33,7 +33,7 @@ bool offsite_is_cluster_location(const struct offsite_command_context *o)
 /* The ID follows from the password, so that a new password never meets an old repository. */
 static unsigned repository_id(const struct offsite_command_context *o)
 {
-    return crc32c(0, copies_password(o), strlen(copies_password(o)));
+    return crc32c(0, copies_password(o), strlen(copies_password(o))) + (o->is_archive ? 1 : 0);
 }
 
 const char *offsite_copies_sftp_option(struct offsite_command_context *o)
@@ -95,9 +95,7 @@ static int list_hosts(struct offsite_command_context *o, json_t **ret_hosts, boo
     return CLIENT_OK;
 }
 
-/* Makes a copy of `o` for the repository of `host`, with an empty private directory. */
-static int enter_host(struct offsite_command_context *o, const json_t *host,
-                      struct offsite_command_context *ret_context)
+static json_t *repository_of_host(struct offsite_command_context *o, const json_t *host)
 {
     json_t *repository = offsite_keep_json_until_exit(
         o, json_pack("{s:s,s:s,s:O,s:O}", "repository", BACKUP_CLUSTER_LOCATION, "password",
@@ -105,8 +103,18 @@ static int enter_host(struct offsite_command_context *o, const json_t *host,
                      json_object_get(host, "name")));
     (void)json_object_update_missing(repository, o->repository);
     (void)json_object_del(repository, "credentials");
+    if (o->is_archive) {
+        (void)json_object_set(repository, "is_short_of_space", json_object_get(host, "is_full"));
+    }
+    return repository;
+}
+
+/* Makes a copy of `o` for the repository of `host`, with an empty private directory. */
+static int enter_host(struct offsite_command_context *o, const json_t *host,
+                      struct offsite_command_context *ret_context)
+{
     *ret_context = *o;
-    ret_context->repository = repository;
+    ret_context->repository = repository_of_host(o, host);
     const char *dir = offsite_sprintf(o, "%s/%zu", o->dir, json_array_size(o->owned));
     return bytes_to_cstr(bytes_of_str(dir), ret_context->dir, sizeof(o->dir)) == ERR_OK &&
                    mkdir(dir, 0700) == 0
@@ -618,11 +626,70 @@ int offsite_back_up_to_location(struct offsite_command_context *o)
     return code;
 }
 
+/* ---- the archive of logs --------------------------------------------------------------------- */
+
+int offsite_select_host(struct offsite_command_context *o, uint32_t host)
+{
+    json_t *table = NULL;
+    if (host != 0) {
+        CLIENT_TRY(offsite_api_get_json(o, OFFSITE_MEMBERS, &table));
+        const json_t *member = cli_row(json_object_get(table, "members"), "id", host);
+        CLIENT_TRY(member != NULL ? CLIENT_OK : CLIENT_FAILED);
+        o->repository = repository_of_host(o, member);
+    }
+    return CLIENT_OK;
+}
+
+/* The last host stays if it can, because any other one needs a base backup first. */
+static int choose_archive_host(struct offsite_command_context *o, const json_t *volume,
+                               const json_t **ret_host)
+{
+    const json_t *record = json_object_get(json_object_get(volume, "backup"), "archive");
+    json_t *hosts = NULL;
+    json_t *nodes = NULL;
+    bool has_all = false;
+    CLIENT_TRY(list_hosts(o, &hosts, &has_all));
+    CLIENT_TRY(offsite_api_get_json(o, CLI_FLEET_NODES, &nodes));
+    const json_t *host = cli_row(hosts, "id", client_number(record, "node_id"));
+    if (host == NULL || json_member_is_true(host, "is_full") ||
+        client_number(host, "id") == client_number(volume, "node_id")) {
+        host = cli_row(hosts, "id",
+                       place_volume(hosts, json_object_get(nodes, "nodes"), volume).first);
+    }
+    *ret_host = host;
+    return host != NULL ? CLIENT_OK : CLIENT_FAILED;
+}
+
+int offsite_prepare_archive(struct offsite_command_context *o, const json_t *volume,
+                            uint32_t *ret_host)
+{
+    const json_t *host = NULL;
+    bool exists = false;
+    if (offsite_is_cluster_location(o)) {
+        CLIENT_TRY(choose_archive_host(o, volume, &host));
+        exists = json_member_is_true(host, "exists");
+        CLIENT_TRY(exists || request_of_host(o, host, "prepare") != NULL ? CLIENT_OK
+                                                                         : CLIENT_FAILED);
+        o->repository = repository_of_host(o, host);
+    } else {
+        /* If this fails for another reason, `restic init` fails too, and changes nothing. */
+        const struct offsite_child_process_spec open =
+            offsite_restic_child_spec(o, OFFSITE_ARGS("cat", "config", "--no-lock"));
+        exists = offsite_run_child(o, &open) == CLIENT_OK;
+    }
+    /* An expiry that was killed leaves a lock, which would block every piece. */
+    struct offsite_child_process_spec next =
+        offsite_restic_child_spec(o, OFFSITE_ARGS(exists ? "unlock" : "init", "--quiet"));
+    next.is_urgent = true;
+    *ret_host = cli_fleet_uint_field(host, "id");
+    return offsite_run_child(o, &next);
+}
+
 /* ---- the volumes' records -------------------------------------------------------------------- */
 
-/* Takes `result`. A cluster below feature level 5 has no records, which is no error. */
-static void put_record(struct offsite_command_context *o, const char *kind, const char *volume,
-                       json_t *result)
+/* A cluster below feature level 5 has no records, which is no error. */
+void offsite_put_record(struct offsite_command_context *o, const char *kind, const char *volume,
+                        json_t *result)
 {
     struct http_reply reply = {.status = 0};
     struct err_note note = {{0}};
@@ -648,12 +715,13 @@ void offsite_record_backup(struct offsite_command_context *o, const json_t *inde
         if (cli_fleet_time_field(part, "time") < cli_fleet_time_field(index, "time")) {
             continue; /* the part is that of an earlier backup */
         }
-        put_record(o, "backup", json_object_iter_key(at),
-                   json_pack("{s:s,s:s,s:s,s:I,s:b,s:b}", "time", client_text(part, "time"), "id",
-                             id, "where", offsite_where(o), "node_id",
-                             (json_int_t)client_number(o->repository, "node_id"), "consistent",
-                             !json_is_false(json_object_get(part, "consistent")), "short_of_space",
-                             json_member_is_true(o->repository, "is_short_of_space")));
+        offsite_put_record(
+            o, "backup", json_object_iter_key(at),
+            json_pack("{s:s,s:s,s:s,s:I,s:b,s:b}", "time", client_text(part, "time"), "id", id,
+                      "where", offsite_where(o), "node_id",
+                      (json_int_t)client_number(o->repository, "node_id"), "consistent",
+                      !json_is_false(json_object_get(part, "consistent")), "short_of_space",
+                      json_member_is_true(o->repository, "is_short_of_space")));
     }
 }
 
@@ -661,7 +729,7 @@ void offsite_record_verification(struct offsite_command_context *o, const char *
                                  const char *time, const char *id, const char *result,
                                  const char *detail)
 {
-    put_record(o, "verification", volume,
-               json_pack("{s:s,s:s,s:s,s:o*}", "time", time, "id", id, "result", result, "detail",
-                         json_string(detail)));
+    offsite_put_record(o, "verification", volume,
+                       json_pack("{s:s,s:s,s:s,s:o*}", "time", time, "id", id, "result", result,
+                                 "detail", json_string(detail)));
 }

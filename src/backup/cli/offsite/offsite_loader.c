@@ -65,8 +65,8 @@ int offsite_prepare_loader(struct offsite_command_context *o, const char *prefix
     CLIENT_TRY(offsite_current_release(o, service, &release));
     json_t *file =
         offsite_keep_json_until_exit(o, json_deep_copy(json_object_get(release, "file")));
-    *ret_loader =
-        (struct offsite_loader){service, offsite_loader_name(o, prefix, service), release, file};
+    *ret_loader = (struct offsite_loader){service, offsite_loader_name(o, prefix, service), release,
+                                          file, false};
     for (size_t i = 0; i < COUNT_OF(OMITTED); i++) {
         (void)json_object_del(file, OMITTED[i]);
     }
@@ -141,12 +141,32 @@ int offsite_start_loader(struct offsite_command_context *o, const struct offsite
     CLIENT_TRY(client_do(o->client, HTTP1_METHOD_POST, bytes_of_str(target),
                          offsite_json_text(o, loader->file)));
     CLIENT_TRY(await_ready_loader(o, loader->name));
-    return await_final_server(o, loader);
+    return loader->has_no_server ? CLIENT_OK : await_final_server(o, loader);
+}
+
+static int load_own_dump(struct offsite_command_context *o, const struct offsite_loader *loader,
+                         const json_t *part)
+{
+    struct offsite_child_process_spec child =
+        offsite_service_command_spec(o, loader->name, client_text(part, "load"), OFFSITE_NO_STAGES);
+    child.input = open(client_text(part, "file"), O_RDONLY | O_CLOEXEC);
+    child.activity = "loading the dump";
+    const int code = child.input >= 0 && offsite_run_child(o, &child) == CLIENT_OK
+                         ? CLIENT_OK
+                         : client_fail(o->client, CLIENT_FAILED, "the dump could not be loaded");
+    (void)close(child.input);
+    return code;
 }
 
 int offsite_load_dump(struct offsite_command_context *o, const struct offsite_loader *loader,
                       const char *label, const json_t *part)
 {
+    if (offsite_is_replay(part)) {
+        return offsite_replay(o, loader, label, part);
+    }
+    if (json_object_get(part, "load") != NULL) {
+        return load_own_dump(o, loader, part);
+    }
     const json_t *backup = json_object_get(json_object_get(loader->release, "file"), "backup");
     const char *command =
         client_text(cli_fleet_field_is_truthy(backup, "restore") ? backup : part, "restore");
@@ -171,7 +191,7 @@ int offsite_load_dump(struct offsite_command_context *o, const struct offsite_lo
 /* The scripts run in the first attempt, because they may create roles that the dump relies on. */
 bool offsite_hide_init_scripts(struct offsite_command_context *o, struct offsite_loader *loader)
 {
-    if (json_object_get(loader->file, "image") == NULL ||
+    if (json_object_get(loader->file, "image") == NULL || loader->has_no_server ||
         !passes_in_loader(o, loader,
                           "for script in " INIT_SCRIPTS "/*; do [ -e \"$script\" ]; exit; done")) {
         return false;

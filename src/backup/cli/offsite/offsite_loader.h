@@ -16,6 +16,7 @@ struct offsite_loader {
     const char *name;
     const json_t *release; /* the service's, as of offsite_current_release */
     json_t *file;          /* the loader's service file; it has no key "backup" at first */
+    bool has_no_server;
 };
 
 /* Returns the name of the service's loader, which begins with `prefix`. */
@@ -34,5 +35,18 @@ int offsite_load_dump(struct offsite_command_context *o, const struct offsite_lo
 bool offsite_hide_init_scripts(struct offsite_command_context *o, struct offsite_loader *loader);
 /* Removes the loader with this name if it exists, and waits until it is gone. */
 int offsite_remove_loader(struct offsite_command_context *o, const char *name);
+
+/* ---- offsite_replay.c ------------------------------------------------------------------------ */
+
+/* True for a part from the archive of logs. */
+bool offsite_is_replay(const json_t *part);
+/* Changes `file`, so that the loader leaves its volume empty for such a part. */
+void offsite_disable_server(struct offsite_loader *loader);
+/* Unpacks the part's base backup in the loader, and replays its log. */
+int offsite_replay(struct offsite_command_context *o, const struct offsite_loader *loader,
+                   const char *label, const json_t *part);
+/* Writes all streams of the part to `to`. */
+int offsite_fetch_replay(struct offsite_command_context *o, const char *label, const json_t *part,
+                         int to);
 
 #endif

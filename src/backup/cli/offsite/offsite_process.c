@@ -129,7 +129,7 @@ pid_t offsite_spawn_child(const struct offsite_command_context *o,
         .owner_of = child->owner_of,
         .input = child->input != 0 ? child->input : PROGRAM_DEV_NULL,
         .output = child->output != 0 ? child->output : PROGRAM_DEV_NULL,
-        .has_low_priority = strcmp(child->argv[0], "restic") == 0,
+        .has_low_priority = strcmp(child->argv[0], "restic") == 0 && !child->is_urgent,
         .parent_death_signal = SIGINT,
         .inherits_descriptors = true};
     struct err_note note = {{0}};

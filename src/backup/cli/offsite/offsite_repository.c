@@ -311,10 +311,23 @@ static const char *percent_encoded_credential(struct offsite_command_context *o,
     return text;
 }
 
+/* The archive is a directory in the repository, where restic ignores it. */
+static const char *archive_location(struct offsite_command_context *o)
+{
+    const char *location = location_of(o);
+    const char last = location[strlen(location) - 1];
+    const bool is_bare_bucket = bytes_has_prefix(bytes_of_str(location), BYTES_LITERAL("b2:")) &&
+                                strchr(location + strlen("b2:"), ':') == NULL;
+    return offsite_sprintf(o, "%s%swal-archive", location,
+                           last == '/' || last == ':' ? "" : (is_bare_bucket ? ":" : "/"));
+}
+
 /* Before version 0.16.1, restic accepts the credentials of a REST server only in the URL. */
 static const char *restic_location(struct offsite_command_context *o)
 {
-    const char *location = offsite_is_cluster_location(o) ? "sftp:node:/" : location_of(o);
+    const char *location = offsite_is_cluster_location(o) ? "sftp:node:/"
+                           : o->is_archive                ? archive_location(o)
+                                                          : location_of(o);
     const char *host = parse_rest(location);
     const char *user = percent_encoded_credential(o, "RESTIC_REST_USERNAME");
     return host == NULL || user[0] == '\0'

@@ -62,8 +62,8 @@ static json_t *wait_for_child_json_output(struct offsite_command_context *o,
     return json;
 }
 
-static json_t *run_child_for_json_output(struct offsite_command_context *o,
-                                         struct offsite_child_process_spec child)
+json_t *offsite_run_child_for_json(struct offsite_command_context *o,
+                                   struct offsite_child_process_spec child)
 {
     const pid_t pid = spawn_capturing_output(o, &child);
     return wait_for_child_json_output(o, &child, pid);
@@ -134,7 +134,9 @@ static void add_recorded_failures(struct offsite_command_context *o, json_t *mar
 {
     JSON_IN_FOREACH (volume, o->volumes) {
         const json_t *last = json_object_get(json_object_get(volume, "backup"), "verification");
-        if (strcmp(client_text(last, "result"), "failed") == 0) {
+        if (strcmp(client_text(last, "result"), "failed") == 0 &&
+            !bytes_has_prefix(json_member_text(last, "detail"),
+                              BYTES_LITERAL(OFFSITE_OF_ARCHIVE))) {
             json_t *mark =
                 json_pack("{s:s,s:[s,s+,s+]}", "time", client_text(last, "time"), "tags",
                           OFFSITE_FAILED_TAG, OFFSITE_VOLUME_TAG, client_text(volume, "name"),
@@ -178,7 +180,7 @@ bool offsite_has_failed(const json_t *backup, const char *volume)
 int offsite_list_snapshots_by_tag(struct offsite_command_context *o, const char *tag,
                                   json_t **ret_list)
 {
-    json_t *found = run_child_for_json_output(
+    json_t *found = offsite_run_child_for_json(
         o,
         offsite_restic_child_spec(o, OFFSITE_ARGS("snapshots", "--json", "--no-lock", "--tag", tag,
                                                   "--tag", SUCCESSION_TAG, "--tag",
@@ -290,7 +292,7 @@ int offsite_run_restic_backup(struct offsite_command_context *o, const char *con
     struct offsite_child_process_spec restic = offsite_restic_child_spec(o, args);
     restic.cwd = cwd;
     restic.activity = activity;
-    return read_snapshot_id(o, run_child_for_json_output(o, restic), ret_id);
+    return read_snapshot_id(o, offsite_run_child_for_json(o, restic), ret_id);
 }
 
 int offsite_store_stream(struct offsite_command_context *o, const char *label, int from,
@@ -442,7 +444,7 @@ int offsite_choose_backup(struct offsite_command_context *o, const char *own_clu
 
 int offsite_read_backup_index(struct offsite_command_context *o, const char *id, json_t **ret_index)
 {
-    json_t *index = run_child_for_json_output(
+    json_t *index = offsite_run_child_for_json(
         o, offsite_restic_child_spec(
                o, OFFSITE_ARGS("dump", "--quiet", "--no-lock", "--", id, "/index.json")));
     if (client_number(index, "version") < 1 ||

@@ -10,7 +10,7 @@
 #include "fleet_cli/cli_volume.h"
 #include "json_in/json_in.h"
 #include "loop/loop.h"
-#include "manifest/manifest.h"
+#include "manifest/manifest_database.h"
 #include "offsite/offsite_loader.h"
 #include "process/process.h"
 #include "tunnel_client/tunnel_client.h"
@@ -210,7 +210,7 @@ static int stage_volume(struct offsite_command_context *o, const char *volume, j
     uint64_t node = 0;
     uint64_t id = 0;
     work.client = *o->client;
-    if (part != NULL) {
+    if (part != NULL && json_object_get(part, "load") == NULL) {
         offsite_print("%s: restoring %s of %s on %s", label,
                       offsite_format_size(o, client_number(part, "bytes")),
                       offsite_format_age(o, client_text(part, "time")),
@@ -244,6 +244,18 @@ static int prepare_staged_loader(struct offsite_command_context *o, json_t *targ
         return client_fail(o->client, CLIENT_FAILED,
                            "%s needs the key backup.restore to load a dump", service);
     }
+    if (offsite_is_replay(part)) {
+        const json_t *file = json_object_get(ret_loader->release, "file");
+        if (!cli_fleet_field_is(json_object_get(file, "backup"), "dump",
+                                MANIFEST_POSTGRES_RECIPE "dump") ||
+            cli_fleet_field_is_truthy(json_object_get(file, "place"), "replica_group")) {
+            return client_fail(o->client, CLIENT_FAILED,
+                               "%s cannot replay the archive: that requires \"database: "
+                               "postgres:VERSION\" without \"ha\"",
+                               service);
+        }
+        offsite_disable_server(ret_loader);
+    }
     json_t *staged = json_array();
     JSON_IN_FOREACH (entry, json_object_get(ret_loader->file, "volumes")) {
         const char *name = offsite_volume_of_entry(o, entry);
@@ -273,7 +285,9 @@ static int load_dump(struct offsite_command_context *o, json_t *targets, const c
     const char *label = offsite_sprintf(o, "volume %s", volume);
     struct offsite_loader loader;
     CLIENT_TRY(prepare_staged_loader(o, targets, volume, &loader));
-    offsite_print("%s: loading the dump in the temporary service %s", label, loader.name);
+    offsite_print("%s: %s in the temporary service %s", label,
+                  offsite_is_replay(part) ? "replaying the archive" : "loading the dump",
+                  loader.name);
     int code = offsite_start_loader(o, &loader);
     const bool has_started = code == CLIENT_OK;
     code = has_started ? offsite_load_dump(o, &loader, label, part) : code;

@@ -150,7 +150,8 @@ static int choose_parts_of_node(struct restore_plan *plan, json_t *names, uint64
     json_t *index = NULL;
     OFFSITE_FOREACH_KEY (at, names) {
         const char *name = json_object_iter_key(at);
-        if (node_of(plan, name) == node && must_be_in_backup(plan, names, name)) {
+        if (node_of(plan, name) == node && json_object_get(plan->parts, name) == NULL &&
+            must_be_in_backup(plan, names, name)) {
             wanted[count++] = name;
         }
     }
@@ -161,7 +162,8 @@ static int choose_parts_of_node(struct restore_plan *plan, json_t *names, uint64
     json_t *parts = json_object_get(index, "volumes");
     OFFSITE_FOREACH_KEY (at, parts) {
         json_t *part = json_object_iter_value(at);
-        if (node_of(plan, json_object_iter_key(at)) == node) {
+        if (node_of(plan, json_object_iter_key(at)) == node &&
+            json_object_get(plan->parts, json_object_iter_key(at)) == NULL) {
             (void)json_object_set(plan->parts, json_object_iter_key(at), part);
         }
     }
@@ -177,7 +179,8 @@ int restore_choose_parts(struct restore_plan *plan, json_t *names)
     OFFSITE_FOREACH_KEY (at, names) {
         const uint64_t node = node_of(plan, json_object_iter_key(at));
         const char *key = offsite_sprintf(plan->o, "%llu", (unsigned long long)node);
-        if (json_object_get(visited, key) == NULL) {
+        if (json_object_get(visited, key) == NULL &&
+            json_object_get(plan->parts, json_object_iter_key(at)) == NULL) {
             (void)json_object_set(visited, key, json_true());
             CLIENT_TRY(choose_parts_of_node(plan, names, node, client_text(status, "cluster_id")));
         }

@@ -176,7 +176,10 @@ static int describe_targets(const struct restore_plan *plan, bool is_offsite_com
     OFFSITE_FOREACH_KEY (at, plan->targets) {
         const char *name = json_object_iter_key(at);
         const json_t *part = json_object_get(json_object_iter_value(at), "part");
-        if (part != NULL) {
+        if (offsite_is_replay(part)) {
+            offsite_print("Volume %s gets the commits until %s. Later changes are lost.", name,
+                          offsite_format_age(plan->o, client_text(part, "time")));
+        } else if (part != NULL && json_object_get(part, "load") == NULL) {
             offsite_print("The backup %s volume %s is from %s%s.%s",
                           plan->o->options->to != NULL ? "for" : "of", name,
                           offsite_format_age(plan->o, client_text(part, "time")),
@@ -302,7 +305,7 @@ static void print_next_steps(const struct restore_plan *plan)
             offsite_explain_anonymous_restore(o, part);
         }
     }
-    if (o->options->to != NULL) {
+    if (o->options->to != NULL && o->options->at == NULL) {
         offsite_print("A database in %s may now have the passwords of the original, unless the "
                       "commands of flotilla add have loaded it from a dump. If it rejects its "
                       "clients, set its own passwords again.",
@@ -396,6 +399,11 @@ int volume_restore_verb(struct offsite_command_context *o)
         return cli_usage(o->work->call,
                          "--to needs one service or volume, and cannot be combined with --as");
     }
+    if (options->at != NULL && (o->arg_count == 0 || options->backup != NULL ||
+                                options->cluster != NULL || options->as != NULL)) {
+        return cli_usage(o->work->call, "--at needs a database, and cannot be combined with "
+                                        "--backup, --cluster or --as");
+    }
     CLIENT_TRY(restore_plan_init(o, &plan));
     if (options->stream != NULL || options->secret != NULL) {
         return options->stream != NULL ? restore_stream(&plan) : restore_secret(&plan);
@@ -404,11 +412,30 @@ int volume_restore_verb(struct offsite_command_context *o)
         CLIENT_TRY(restore_resolve_argument(&plan, o->args[i], names));
     }
     CLIENT_TRY(options->lost ? restore_resolve_lost_volumes(&plan, names) : CLIENT_OK);
+    CLIENT_TRY(restore_choose_archived_parts(&plan, names));
     CLIENT_TRY(restore_choose_parts(&plan, names));
     CLIENT_TRY(options->to != NULL   ? restore_select_other_service(&plan, names)
                : options->as != NULL ? restore_select_new_volume(&plan, names)
                                      : restore_select_in_place(&plan, names, true));
     return run_plan(&plan, false);
+}
+
+static int load_own_dump(struct offsite_command_context *o)
+{
+    struct restore_plan plan;
+    json_t *names = offsite_keep_json_until_exit(o, json_object());
+    CLIENT_TRY(offsite_make_temp_dir(o));
+    CLIENT_TRY(restore_plan_init(o, &plan));
+    CLIENT_TRY(restore_resolve_argument(&plan, o->args[0], names));
+    restore_use_backups_of_groups(&plan, names);
+    CLIENT_TRY(restore_choose_own_dump(&plan, names, o->args[1]));
+    CLIENT_TRY(restore_select_in_place(&plan, names, false));
+    return run_plan(&plan, false);
+}
+
+int volume_restore_load(const struct cli_work *work)
+{
+    return offsite_run_without_repository(work, load_own_dump);
 }
 
 /* ---- undo ------------------------------------------------------------------------------------ */

@@ -8,6 +8,7 @@
 int volume_restore_released_command(struct offsite_command_context *o);
 int volume_restore_verb(struct offsite_command_context *o);
 int volume_restore_undo(const struct cli_work *work);
+int volume_restore_load(const struct cli_work *work);
 int volume_restore_get(struct offsite_command_context *o);
 /* Adds the names of the volumes that the command's arguments stand for as keys to `names`. */
 int volume_restore_resolve_arguments(struct offsite_command_context *o, json_t *names);

@@ -23,7 +23,7 @@ int restore_plan_init(struct offsite_command_context *o, struct restore_plan *pl
 int restore_resolve_argument(const struct restore_plan *plan, const char *argument, json_t *names);
 /* Adds the volumes whose node is lost, of the selected project or of all. Fails without any. */
 int restore_resolve_lost_volumes(const struct restore_plan *plan, json_t *names);
-/* Fills the plan's `parts`. Each node's volumes get one backup, which may be in any repository. */
+/* Adds the missing `parts`. Each node's volumes get one backup, which may be in any repository. */
 int restore_choose_parts(struct restore_plan *plan, json_t *names);
 /* Replaces those parts of the volumes `names` that have failed verification with older ones. */
 int restore_avoid_failed_parts(const struct restore_plan *plan, json_t *names);
@@ -53,6 +53,18 @@ int restore_find_backed_up_member(const struct restore_plan *plan, const char **
 int restore_extend_to_groups(struct restore_plan *plan);
 /* Fails if a target would be on the node of another member of its replica group. */
 int restore_check_replica_nodes(const struct restore_plan *plan);
+
+/* ---- restore_archive.c ----------------------------------------------------------------------- */
+
+/* Adds the parts that come from the archive of logs: those of --at, which also removes the other
+ * volumes from `names`, or else the last commits of databases whose node is lost. */
+int restore_choose_archived_parts(struct restore_plan *plan, json_t *names);
+
+/* ---- restore_own_dump.c ---------------------------------------------------------------------- */
+
+/* Adds the dump in the local file `path` as the part of the database among `names`, and removes the
+ * other volumes from `names`. Fails for a file that is obviously no dump. */
+int restore_choose_own_dump(struct restore_plan *plan, json_t *names, const char *path);
 
 /* ---- restore_state.c ------------------------------------------------------------------------- */
 

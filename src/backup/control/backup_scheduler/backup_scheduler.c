@@ -4,6 +4,7 @@
  * proposal whose outcome is lost is therefore repaired by a later tick. */
 #include "backup_scheduler/backup_scheduler.h"
 
+#include "backup_scheduler/backup_archive_priv.h"
 #include "backup_scheduler/backup_drill_priv.h"
 #include "backup_scheduler/backup_logs_priv.h"
 #include "backup_scheduler/backup_sessions_priv.h"
@@ -12,6 +13,7 @@
 #include "backup_scheduler/restore_locks.h"
 #include "clk/clk_now.h"
 #include "cron/cron.h"
+#include "level/level_origin.h"
 #include "level/level_upgrade.h"
 #include "log/log.h"
 #include "loop/loop_delay.h"
@@ -53,6 +55,7 @@ struct backup_scheduler {
     struct backup_log_archive_server logs;
     struct backup_sessions sessions;
     struct backup_drill drill;
+    struct backup_archive archive;
     struct restore_locks locks;
     clk_ns leads_since; /* on the suspicion clock; 0 if this node is not the leader */
     clk_ns survey_due;
@@ -108,7 +111,7 @@ static void finish_shutdown_if_idle(struct controller *controller)
 {
     const struct backup_scheduler *s = (struct backup_scheduler *)controller;
     if (s->is_closing && s->phase != BACKUP_RUNNING && !s->logs.is_running &&
-        s->sessions.count == 0 && !s->drill.is_running) {
+        s->sessions.count == 0 && !s->drill.is_running && !s->archive.is_running) {
         controller_end(controller);
     }
 }
@@ -221,15 +224,27 @@ static enum err continue_own_backup(struct backup_scheduler *s, struct backup_ti
                                       : record_backup_end(s, view, s->error);
 }
 
-static bool has_cluster_location(const struct backup_scheduler *s, struct table_txn *txn)
+static bool schedule_has(const struct backup_scheduler *s, struct table_txn *txn, const char *key,
+                         const char *value)
 {
     json_t *schedule = NULL;
     struct err_note note = {{0}};
-    const bool has =
-        backup_schedule_get(s->cfg.secrets, txn, &schedule, &note) == ERR_OK &&
-        bytes_eq_str(json_member_text(schedule, "repository"), BACKUP_CLUSTER_LOCATION);
+    const bool has = backup_schedule_get(s->cfg.secrets, txn, &schedule, &note) == ERR_OK &&
+                     bytes_eq_str(json_member_text(schedule, key), value);
     json_decref(schedule);
     return has;
+}
+
+static bool has_cluster_location(const struct backup_scheduler *s, struct table_txn *txn)
+{
+    return schedule_has(s, txn, "repository", BACKUP_CLUSTER_LOCATION);
+}
+
+/* An older cluster keeps the times at which it has always taken its backups. */
+static bool takes_extra_backups(struct table_txn *txn)
+{
+    uint32_t origin = 0;
+    return level_read_origin(txn, &origin) == ERR_OK && origin >= LEVEL_SIXTH;
 }
 
 /* True if the last scheduled backup was complete, but is older than LEVEL_FIFTH and so has not
@@ -245,8 +260,9 @@ static bool lacks_volume_results(struct table_txn *txn)
 }
 
 /* Returns true once for each set of volumes that have no copy on another node, when that set has
- * lasted for FIRST_COPY_DELAY. */
-static bool is_first_copy_due(struct backup_scheduler *s, struct table_txn *txn)
+ * lasted for FIRST_COPY_DELAY. Also returns true when an hourly backup is due. */
+static bool is_extra_backup_due(struct backup_scheduler *s, struct table_txn *txn,
+                                const struct scheduled_backup_status *record)
 {
     const clk_ns now = loop_now(s->controller.loop);
     struct backup_volume_survey survey = {0};
@@ -254,6 +270,10 @@ static bool is_first_copy_due(struct backup_scheduler *s, struct table_txn *txn)
         return false;
     }
     s->survey_due = now + SURVEY_EVERY;
+    if (survey.volume_count > 0 && backup_record_is_hourly_due(record, clk_wall_ms()) &&
+        takes_extra_backups(txn) && schedule_has(s, txn, "schedule", BACKUP_SCHEDULE_DEFAULT)) {
+        return true;
+    }
     if (survey.unprotected_hash == 0) {
         s->first_copy_due = 0;
     } else if (survey.unprotected_hash != s->unprotected_hash && s->first_copy_due == 0) {
@@ -264,7 +284,7 @@ static bool is_first_copy_due(struct backup_scheduler *s, struct table_txn *txn)
         return false;
     }
     s->first_copy_due = 0;
-    return has_cluster_location(s, txn) || lacks_volume_results(txn);
+    return takes_extra_backups(txn) || has_cluster_location(s, txn) || lacks_volume_results(txn);
 }
 
 /* A new cluster has nothing to copy, so its first backup waits for a volume or for the schedule. */
@@ -332,7 +352,7 @@ static enum err claim_or_supervise_backup(void *context, struct table_txn *txn)
     }
     if (s->command.len > 0 ||
         (!backup_record_is_due(&view.record, view.configured_ms, clk_wall_ms()) &&
-         (runner != 0 || !is_first_copy_due(s, txn)))) {
+         (runner != 0 || !is_extra_backup_due(s, txn, &view.record)))) {
         return ERR_OK;
     }
     s->phase = BACKUP_CLAIMING;
@@ -369,6 +389,7 @@ static void on_tick(struct loop_timer *timer)
     }
     buf_done(&s->command);
     backup_drill_tick(&s->drill);
+    backup_archive_tick(&s->archive);
     restore_locks_tick(&s->locks);
 }
 
@@ -420,6 +441,7 @@ static enum err collect_problems(struct problem_source *source, struct problem_l
     if (node_level(s->controller.node) >= LEVEL_FIFTH) {
         TRY(node_peek(s->controller.edge, 0, find_unprotected_volumes, found));
         TRY(node_peek(s->controller.edge, 0, backup_drill_find_problems, found));
+        TRY(node_peek(s->controller.edge, 0, backup_archive_find_problems, found));
     }
     return node_peek(s->controller.edge, 0, find_failed_or_overdue_backup, found);
 }
@@ -436,6 +458,8 @@ static void open_scheduler(struct controller *controller)
     restore_locks_open(&s->locks, controller, s->cfg.tunnels);
     s->drill = (struct backup_drill){
         .controller = controller, .cfg = &s->cfg, .on_idle = finish_shutdown_if_idle};
+    s->archive = (struct backup_archive){
+        .controller = controller, .cfg = &s->cfg, .on_idle = finish_shutdown_if_idle};
     backup_sessions_open(&s->sessions, controller, &s->cfg, finish_shutdown_if_idle);
     loop_timer_after(controller->loop, &s->timer, TICK, on_tick);
 }
@@ -450,6 +474,7 @@ static void close_scheduler(struct controller *controller)
     restore_locks_close(&s->locks);
     backup_sessions_close(&s->sessions);
     backup_drill_cancel(&s->drill);
+    backup_archive_cancel(&s->archive);
     if (s->phase == BACKUP_RUNNING) {
         capture_kill(&s->child);
     }

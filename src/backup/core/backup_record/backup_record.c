@@ -56,6 +56,12 @@ bool backup_record_is_due(const struct scheduled_backup_status *record, clk_ms c
            (record->configured_ms != configured_ms || now_ms >= record->next_ms || was_set_back);
 }
 
+bool backup_record_is_hourly_due(const struct scheduled_backup_status *record, clk_ms now_ms)
+{
+    return record->node == 0 && record->error.len == 0 && record->succeeded_ms > 0 &&
+           record->took_ms <= BACKUP_CHEAP_MS && now_ms >= record->succeeded_ms + BACKUP_HOURLY_MS;
+}
+
 bool backup_record_is_overdue(const struct scheduled_backup_status *record, clk_ms now_ms)
 {
     return record->due_ms > 0 && now_ms > record->due_ms + BACKUP_GRACE_MS + 2 * record->took_ms;

@@ -14,6 +14,7 @@
 #define BACKUP_RECORD_SETTING SETTING_OF_CLUSTER "backup"
 /* The variable in which `flotilla offsite backup` gets the schedule and its repository. */
 #define BACKUP_SCHEDULE_VARIABLE "FLOTILLA_OFFSITE"
+#define BACKUP_SCHEDULE_DEFAULT  "0 3 * * *"
 #define BACKUP_LOGS_TUNNEL       "log-files"
 /* The location whose repositories are on the nodes, in this directory of their data directories. */
 #define BACKUP_CLUSTER_LOCATION "cluster:"
@@ -27,6 +28,11 @@
 #define BACKUP_COMMAND_FLAG "--backup-command"
 #define BACKUP_COPIES_FLAG  "--backup-copies"
 #define BACKUP_RELAY_FLAG   "--backup-relay"
+/* The first argument of the process that archives the write-ahead logs. */
+#define BACKUP_ARCHIVER_FLAG "--backup-archiver"
+/* In place of a volume, names the record of the last expiry. Its `last_ms` is 0 if that has left
+ * the archive empty. */
+#define BACKUP_WHOLE_ARCHIVE "flotilla.archive"
 
 enum {
     BACKUP_COPIES_FULL_EXIT = 28, /* the helper has stopped at the limit of the disk budget */
@@ -34,6 +40,8 @@ enum {
     BACKUP_TEXT_MAX = 500, /* of the progress, and of the error */
     BACKUP_RECORD_MAX = 2 * BACKUP_TEXT_MAX + 128,
     BACKUP_LOCATION_MAX = 512,
+    BACKUP_HOURLY_MS = 3600 * 1000,
+    BACKUP_CHEAP_MS = 120 * 1000,
     BACKUP_RETRY_MS = 3600 * 1000,
     BACKUP_GRACE_MS = 3600 * 1000
 };
@@ -62,6 +70,8 @@ ERR_CHECKED enum err backup_record_encode(const struct scheduled_backup_status *
 /* True if the leader should start a backup for the schedule that was stored at `configured_ms`. */
 bool backup_record_is_due(const struct scheduled_backup_status *record, clk_ms configured_ms,
                           clk_ms now_ms);
+/* True if the last backup was cheap, and is an hour old. The default schedule then repeats it. */
+bool backup_record_is_hourly_due(const struct scheduled_backup_status *record, clk_ms now_ms);
 /* True if a scheduled time has passed, by more than a backup takes, without a successful backup. */
 bool backup_record_is_overdue(const struct scheduled_backup_status *record, clk_ms now_ms);
 void backup_record_start(struct scheduled_backup_status *record, clk_ms configured_ms,

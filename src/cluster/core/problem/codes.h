@@ -438,6 +438,10 @@
       "The backups of volume {part} cannot be verified",                                           \
       "No verification was possible for three days: {detail}",                                     \
       "Fix the cause, and run \"flotilla backups verify\".")                                       \
+    X(PROBLEM_WAL_ARCHIVE_BEHIND, "wal_archive_behind", CLUSTER, WARNING, 120, AFTER_QUORUM,       \
+      "The WAL archive of volume {part} is behind",                                                \
+      "Last archived commit: {succeeded}. {detail}",                                               \
+      "Fix the cause. The archive then continues automatically; see \"flotilla backups status\".") \
     X(PROBLEM_LOCAL_BACKUP_OVERDUE, "local_backup_overdue", NODE, WARNING, 2, IS_LOCAL,            \
       "The nightly backup of {subject} is overdue",                                                \
       "flotilla-backup.service has not succeeded for {age_ms}.",                                   \

@@ -30,6 +30,18 @@ static void backup_is_due_on_schedule_or_when_the_schedule_is_new(void **state)
     assert_true(backup_record_is_due(&record, CONFIGURED, MIDNIGHT - 365 * DAY_MS));
 }
 
+static void only_a_cheap_and_complete_backup_is_repeated_hourly(void **state)
+{
+    (void)state;
+    struct scheduled_backup_status record = after_backup("");
+    assert_false(backup_record_is_hourly_due(&record, MIDNIGHT + 2 * HOUR_MS));
+    record.took_ms = BACKUP_CHEAP_MS;
+    assert_false(backup_record_is_hourly_due(&record, MIDNIGHT + HOUR_MS - 1));
+    assert_true(backup_record_is_hourly_due(&record, MIDNIGHT + HOUR_MS));
+    record.error = BYTES_LITERAL("no space");
+    assert_false(backup_record_is_hourly_due(&record, MIDNIGHT + HOUR_MS));
+}
+
 static void failed_backup_is_retried_and_becomes_overdue(void **state)
 {
     (void)state;
@@ -66,6 +78,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(backup_is_due_on_schedule_or_when_the_schedule_is_new),
+        cmocka_unit_test(only_a_cheap_and_complete_backup_is_repeated_hourly),
         cmocka_unit_test(failed_backup_is_retried_and_becomes_overdue),
         cmocka_unit_test(backup_that_never_starts_becomes_overdue),
         cmocka_unit_test(location_is_shown_without_its_password),

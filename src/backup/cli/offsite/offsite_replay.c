@@ -1,0 +1,107 @@
+/* Loads a part from the archive of the write-ahead log. See offsite_loader.h. */
+#include "offsite/offsite_loader.h"
+
+#include "json_in/json_member.h"
+#include "manifest/manifest_database.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <unistd.h>
+
+/* Drops the beginning of a piece, which the previous piece already has. */
+struct overlap_filter {
+    struct offsite_filter filter;
+    struct offsite_command_context *o;
+    const char *label;
+    uint64_t skip;
+};
+
+bool offsite_is_replay(const json_t *part)
+{
+    return json_object_get(part, "replay") != NULL;
+}
+
+void offsite_disable_server(struct offsite_loader *loader)
+{
+    json_t *container = json_member_get_or_add(loader->file, "container", json_object);
+    (void)json_object_del(container, "args");
+    (void)json_object_set_new(container, "entrypoint",
+                              json_pack("[s,s,s]", "sh", "-c", "trap exit INT; sleep 999d & wait"));
+    (void)json_object_set_new(loader->file, "health", json_pack("{s:{s:s}}", "ready", "run", ":"));
+    loader->has_no_server = true;
+}
+
+static bool copy_without_overlap(struct offsite_filter *filter, int from, int to,
+                                 uint64_t *ret_bytes)
+{
+    const struct overlap_filter *overlap = CONTAINER_OF(filter, struct overlap_filter, filter);
+    uint8_t chunk[PIPE_BUF];
+    for (uint64_t left = overlap->skip; left > 0;) {
+        const ssize_t got =
+            offsite_read_with_idle_timeout(overlap->o, from, chunk, min_u64(left, sizeof(chunk)));
+        if (got <= 0) {
+            return false;
+        }
+        left -= (uint64_t)got;
+    }
+    const bool ok = offsite_copy_fd_with_progress(overlap->o, overlap->label, from, to, ret_bytes);
+    *ret_bytes += overlap->skip;
+    return ok;
+}
+
+static int write_streams(struct offsite_command_context *o, const char *label,
+                         const json_t *streams, int to)
+{
+    struct offsite_command_context archive = *o;
+    archive.is_archive = true;
+    JSON_IN_FOREACH (stream, streams) {
+        struct overlap_filter overlap = {
+            {copy_without_overlap}, o, label, client_number(stream, "skip")};
+        CLIENT_TRY(offsite_fetch_stream(&archive, label, stream, &overlap.filter, to));
+    }
+    return CLIENT_OK;
+}
+
+static json_t *list_base(struct offsite_command_context *o, const json_t *part)
+{
+    return offsite_keep_json_until_exit(o, json_pack("[O]", json_object_get(part, "base")));
+}
+
+int offsite_fetch_replay(struct offsite_command_context *o, const char *label, const json_t *part,
+                         int to)
+{
+    CLIENT_TRY(write_streams(o, label, list_base(o, part), to));
+    return write_streams(o, label, json_object_get(part, "pieces"), to);
+}
+
+static int pipe_to_operation(struct offsite_command_context *o, const struct offsite_loader *loader,
+                             const char *label, const json_t *streams, const char *operation)
+{
+    struct offsite_child_process_spec consumer = offsite_service_command_spec(
+        o, loader->name, offsite_sprintf(o, MANIFEST_POSTGRES_RECIPE "%s", operation),
+        OFFSITE_NO_STAGES);
+    int ends[2];
+    if (pipe2(ends, O_CLOEXEC) != 0) {
+        return client_fail(o->client, CLIENT_FAILED, "cannot create a pipe: %s",
+                           strerrordesc_np(errno));
+    }
+    consumer.input = ends[0];
+    consumer.activity = offsite_sprintf(o, "recovering %s", label);
+    const pid_t pid = offsite_spawn_child(o, &consumer);
+    (void)close(ends[0]);
+    const int code = write_streams(o, label, streams, ends[1]);
+    (void)close(ends[1]);
+    return offsite_wait_with_progress(o, &consumer, pid) == CLIENT_OK ? code : CLIENT_FAILED;
+}
+
+int offsite_replay(struct offsite_command_context *o, const struct offsite_loader *loader,
+                   const char *label, const json_t *part)
+{
+    const char *replay = offsite_sprintf(o, "replay %s", client_text(part, "replay"));
+    return pipe_to_operation(o, loader, label, list_base(o, part), "unpack_base") == CLIENT_OK &&
+                   pipe_to_operation(o, loader, label, json_object_get(part, "pieces"), replay) ==
+                       CLIENT_OK
+               ? CLIENT_OK
+               : client_fail(o->client, CLIENT_FAILED, "the replay of the archive in %s has failed",
+                             loader->service);
+}

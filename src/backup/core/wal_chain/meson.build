@@ -1,0 +1,1 @@
+core_sources += files('wal_chain.c', 'wal_time.c')

@@ -1,0 +1,148 @@
+#!/usr/bin/env python3
+"""The archive of PostgreSQL's write-ahead log on one node, and `backups restore --at`. point_in_time_test.py PROGRAM [CASE...].
+
+tests/chaos/lost_database.py tests the loss of machines.
+"""
+
+import datetime
+import json
+import pathlib
+import re
+import subprocess
+import sys
+from typing import Any
+
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / "lib"))
+import database_site  # noqa: E402
+import machines  # noqa: E402
+import rig  # noqa: E402
+from database_site import DatabaseSite, deployed  # noqa: E402
+from rig import check  # noqa: E402
+from wall_clock import DAY, WallClock  # noqa: E402
+
+PROGRAM = pathlib.Path(sys.argv[1]).resolve()
+CLOCK_LIBRARY = pathlib.Path(__file__).resolve().parents[3] / "build/tests/lib/wall_clock.so"
+LIMIT_S = 180
+# The log of these rows spans several segments, and closes a piece.
+MANY_ROWS = "CREATE TABLE filler AS SELECT n, repeat('x', 1000) FROM generate_series(1, 40000) n;"
+
+
+def archive_of(site: DatabaseSite) -> dict[str, Any]:
+    volumes = json.loads(site.run("volume", "ls", "--json"))
+    return dict(next(volume for volume in volumes if volume["name"] == "shop-db-data")["backup"].get("archive", {}))
+
+
+def await_archive(site: DatabaseSite) -> dict[str, Any]:
+    """Waits until the archive has all commits so far."""
+    now = datetime.datetime.now(datetime.timezone.utc).strftime("%Y-%m-%dT%H:%M:%S.%f")
+    rig.wait_until("the archive is current", lambda: archive_of(site).get("last", "") > now, LIMIT_S, 0.5)
+    return archive_of(site)
+
+
+def list_snapshots(site: DatabaseSite) -> set[pathlib.Path]:
+    """The archive's ID follows that of the backups' repository."""
+    return set(max(site.fleet.root.glob("*/backup-copies/*"), key=lambda path: int(path.name)).glob("snapshots/*"))
+
+
+def has_archiver(site: DatabaseSite) -> bool:
+    return subprocess.run(["pgrep", "--parent", str(site.fleet.any().process.pid), "--full", "backup-archiver"], capture_output=True, check=False).returncode == 0
+
+
+def a_dropped_table_comes_back_with_its_last_row() -> None:
+    with deployed(PROGRAM, "postgres") as site:
+        site.sql("CREATE TABLE orders AS SELECT 1 AS n")
+        site.run("backups", "schedule")
+        first = await_archive(site)
+        check("db: using release" not in site.run("deploy", "--env", "staging", "--from-env", "production"), "a promotion changes the database's image")
+        second_row = site.sql(f"{MANY_ROWS} INSERT INTO orders VALUES (2); SELECT pg_sleep(0.01), clock_timestamp()").lstrip("|")
+        site.sql("SELECT pg_sleep(0.01); INSERT INTO orders VALUES (4)")
+        site.edit_file("    needs: [db]\n", '    needs: [db]\n    release: psql -c "DROP TABLE IF EXISTS orders" "$DATABASE_URL"\n')
+        site.run("deploy")
+
+        site.run("backups", "restore", "db", "--at", second_row, "--to", "shop-staging/db")
+        check(site.sql("SELECT sum(n) FROM orders; SELECT count(*) FROM filler", "staging") == "3\n40000", "staging has other rows")
+        site.sql("TABLE orders", succeeds=False)
+        site.run("backups", "restore", "db", "--at", "deployment 2")
+        check(site.sql("SELECT sum(n) FROM orders; SHOW is_superuser") == "7\noff", "the rows from before the migration differ")
+
+        output = site.run("backups", "restore", "db", "--at", "2 days ago", code=1)
+        check(f'the nearest later time is "{first["first"][:19].replace("T", " ")} UTC"' in output, output)
+        for time, message in (("2027-01-03 14:05", "a time with a zone"), ("2999-01-01 00:00 UTC", "in the future")):
+            check(message in site.run("backups", "restore", "db", "--at", time, code=2), time)
+        check(await_archive(site)["id"] != first["id"], "the restored data continues the chain of the replaced data")
+        site.run("backups", "now")
+        check("Replaying the archive in verifying-db" in site.run("backups", "verify", "db"), "the archive was not replayed")
+        check(re.search(r"shop-db-data .* everything\n(.*\n)*Archive of shop-db-data: from ", site.run("backups", "status")), "one machine counts as safe")
+
+
+def an_idle_database_costs_no_snapshots_and_a_crash_breaks_no_chain() -> None:
+    with deployed(PROGRAM, "postgres") as site:
+        site.sql("CREATE TABLE orders AS SELECT 1 AS n")
+        site.run("backups", "schedule")
+        first = await_archive(site)
+        instance = site.fleet.wait_ready("db", 1)[0]
+        site.run("exec", "db", "--", "killall", "-KILL", "postgres", code=None)
+        site.fleet.wait_ready("db", 1, lambda now: now["pid"] != instance["pid"])
+        site.sql("INSERT INTO orders VALUES (2)")
+        check(await_archive(site)["id"] == first["id"], "the crash has ended the chain")
+
+        def pass_idle_round() -> str:
+            """Returns a time after the last marker, or "" if the round has stored a piece, as that of a new archiver does."""
+            before, time = list_snapshots(site), site.sql("SELECT clock_timestamp()")
+            await_archive(site)
+            return time if before and before == list_snapshots(site) else ""
+
+        idle_time = rig.wait_until("an idle database is not archived again", pass_idle_round, LIMIT_S)
+        site.run("backups", "restore", "db", "--at", idle_time)
+        check(site.sql("SELECT sum(n) FROM orders") == "3", "the rows differ")
+
+
+def the_log_is_limited_while_nothing_is_archived_and_the_gap_is_known() -> None:
+    with deployed(PROGRAM, "postgres") as site:
+        site.run("backups", "schedule")
+        first = await_archive(site)
+        check(site.sql("SELECT setting::int BETWEEN 64 AND 8192 FROM pg_settings WHERE name = 'max_slot_wal_keep_size'") == "t", "the log has no limit")
+        site.run("backups", "unschedule", "--yes")
+        site.shell("db", "psql -U postgres", "ALTER SYSTEM SET max_slot_wal_keep_size = '16MB'; SELECT pg_reload_conf();")
+        rig.wait_until("the archiver has ended", lambda: not has_archiver(site), LIMIT_S, 0.5)
+        in_gap = site.sql(f"{MANY_ROWS} INSERT INTO filler TABLE filler; SELECT clock_timestamp()")
+        site.shell("db", "psql -U postgres", "CHECKPOINT; ALTER SYSTEM RESET max_slot_wal_keep_size; SELECT pg_reload_conf();")
+        site.run("backups", "schedule")
+        check(await_archive(site)["id"] != first["id"], "the chain continues after its log was dropped")
+        output = site.run("backups", "restore", "db", "--at", in_gap, code=1)
+        check("does not cover that time" in output and "the nearest later time" in output, output)
+        site.run("backups", "restore", "db", "--at", "0s ago")
+        check(site.sql("SELECT count(*) FROM filler") == "80000", "the new base lacks the rows of the gap")
+
+
+def the_archive_expires_with_its_volume_but_not_with_a_wrong_clock() -> None:
+    with deployed(PROGRAM, "postgres") as site:
+        node, clock = site.fleet.any(), WallClock(CLOCK_LIBRARY, site.fleet.root / "wall-clock")
+        node.stop()
+        node.start(clock.prefix())
+        site.fleet.wait_settled()
+        site.run("backups", "schedule")
+        await_archive(site)
+        site.sql("CREATE TABLE orders AS SELECT 1 AS n")
+        time = site.sql("SELECT clock_timestamp()")
+        await_archive(site)
+        site.sql(f"DROP TABLE orders; {MANY_ROWS}")
+        await_archive(site)
+        before = list_snapshots(site)
+        clock.set(30 * DAY)
+        rig.wait_until("the shorter pieces are deleted", lambda: before - list_snapshots(site), LIMIT_S, 0.5)
+        site.run("backups", "restore", "db", "--at", time)
+        check(site.sql("TABLE orders") == "1", "the row is lost")
+        site.run("remove", "--volumes", "--yes", "shop")
+        rig.wait_until("the archiver has ended", lambda: not has_archiver(site), LIMIT_S, 0.5)
+        check(list_snapshots(site), "the archive was deleted with its volume")
+        clock.set(40 * DAY)
+        rig.wait_until("the archive is empty", lambda: not list_snapshots(site), LIMIT_S, 0.5)
+
+
+if __name__ == "__main__":
+    if not database_site.has_requirements():
+        sys.exit(rig.skip_all(database_site.REQUIREMENTS))
+    sys.exit(machines.run_cases([a_dropped_table_comes_back_with_its_last_row, an_idle_database_costs_no_snapshots_and_a_crash_breaks_no_chain,
+                                 the_log_is_limited_while_nothing_is_archived_and_the_gap_is_known,
+                                 the_archive_expires_with_its_volume_but_not_with_a_wrong_clock]))

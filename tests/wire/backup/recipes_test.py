@@ -1,0 +1,172 @@
+#!/usr/bin/env python3
+"""The key `database` with real servers, and `backups load`. recipes_test.py PROGRAM [CASE...]."""
+
+import gzip
+import pathlib
+import re
+import subprocess
+import sys
+
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / "lib"))
+import crashes  # noqa: E402
+import database_images  # noqa: E402
+import database_site  # noqa: E402
+import machines  # noqa: E402
+import rig  # noqa: E402
+from database_site import DatabaseSite, deployed  # noqa: E402
+from rig import check  # noqa: E402
+
+PROGRAM = pathlib.Path(sys.argv[1]).resolve()
+PASSWORD = "p@ss/w:o'r\"d #%\\ $x`id`é"
+FILL_CONNECTIONS = 'for n in $(seq 12); do sleep 600 | psql "$DATABASE_URL" >/dev/null 2>&1 & done; wait'
+
+
+def postgres_has_no_superuser_for_the_application_and_takes_any_password() -> None:
+    with deployed(PROGRAM, "postgres") as site:
+        site.sql("CREATE EXTENSION citext; CREATE TABLE orders AS SELECT 7 AS n; CREATE DATABASE test_app")
+        check("pg_execute_server_program" in site.sql("COPY orders FROM PROGRAM 'echo 1'", succeeds=False), "the application runs programs")
+        old = site.shell("web", 'echo "$DATABASE_URL"')
+        site.run("secret", "set", "db-password", given=PASSWORD)
+        check(site.sql("TABLE orders") == "7", "the row is lost")
+        site.shell("web", f"psql -c '' '{old}'", succeeds=False)
+
+        site.edit_file("  db:\n", "  pg:\n")
+        site.edit_file("[db]", "[pg]")
+        check('add "renamed_from: db"' in site.run("deploy", "--remove-orphans", code=1), "the renamed database would be empty")
+        site.edit_file("  pg:\n", "  pg:\n    renamed_from: db\n")
+        site.run("deploy", "--remove-orphans")
+        check(site.sql("TABLE orders") == "7", "the rename has lost the row")
+        site.file.write_text(f"edition: 2\n{database_site.APPLICATION}  db: {{database: 'postgres:15', ha: true}}\n")
+        check('a database without "ha"' in site.run("deploy", code=1), "the members would start on the files of another image")
+
+
+def a_hand_written_postgres_is_not_replaced_by_an_empty_one() -> None:
+    site = DatabaseSite(PROGRAM)
+    with site:
+        entry = "  db:\n    image: postgres:15\n    volumes: ['pg:/var/lib/postgresql/data']\n    env: {POSTGRES_PASSWORD: x}\n    rollout: {healthy: 0s, watch: off}\n"
+        site.file.write_text(database_images.replace_images(f"edition: 2\n{database_site.APPLICATION}{entry}", site.fleet.root / "images"))
+        site.run("deploy")
+        site.write_file("postgres")
+        check("no longer has the volume shop-pg" in site.run("deploy", code=1), "the application would get an empty database")
+
+
+def postgres_is_dumped_without_free_connections_and_keeps_its_settings() -> None:
+    with deployed(PROGRAM, "postgres") as site:
+        site.edit_file("  db:\n", "  db:\n    container: {args: [-c, max_connections=12]}\n")
+        site.run("deploy")
+        site.sql("CREATE TABLE orders AS SELECT 7 AS n")
+        site.shell("db", "psql -U postgres", "ALTER SYSTEM SET work_mem = '9MB'; ALTER SYSTEM SET search_path = a, public; ALTER SYSTEM SET ssl = on; "
+                                             "ALTER SYSTEM SET shared_preload_libraries = citext, gone; ALTER SYSTEM SET session_preload_libraries = citext;")
+        site.shell("db", 'echo "removed_in_this_version = on" >>$PGDATA/postgresql.auto.conf')
+        with subprocess.Popen(site.command("exec", "web", "sh", "-c", FILL_CONNECTIONS), stdin=subprocess.DEVNULL, env=crashes.environment()) as clients:
+            try:
+                rig.wait_until("all connections are in use", lambda: site.shell("db", "psql -U postgres -Atc \"SELECT count(*) FROM pg_stat_activity "
+                                                                                      "WHERE usename = 'app'\"") == "9", 60, 0.5)
+                site.run("backups", "schedule")
+                site.run("backups", "now")
+            finally:
+                clients.terminate()
+        output = site.run("backups", "restore", "db")
+        check(re.findall(r"not restored: (\w+)", output) == ["removed_in_this_version", "shared_preload_libraries", "ssl"], output)
+        check(site.sql("TABLE orders; SHOW work_mem; SHOW search_path; SHOW is_superuser").split("\n") == ["7", "9MB", "a, public", "off"], "the restore differs")
+
+
+def modernize_keeps_the_data_and_the_backups_of_a_pasted_postgres() -> None:
+    site = DatabaseSite(PROGRAM)
+    with site:
+        site.file.write_text(database_site.APPLICATION.replace("    needs: [db]\n", ""))
+        site.run("add", "postgres", "--version", "15")
+        pasted = site.file.read_text()
+        site.file.write_text(database_images.replace_images(pasted, site.fleet.root / "images"))
+        site.run("deploy")
+        site.sql("CREATE TABLE orders AS SELECT 7 AS n")
+        site.run("backups", "schedule")
+        site.run("backups", "now")
+        site.sql("INSERT INTO orders VALUES (8)")
+        site.run("backups", "unschedule", "--yes")
+        site.file.write_text(pasted)
+        site.run("modernize")
+        check(site.file.read_text().endswith("  db:\n    database: postgres:15\n"), site.file.read_text())
+        site.file.write_text(database_images.replace_images(site.file.read_text(), site.fleet.root / "images"))
+        site.run("deploy")
+        check(site.sql("SELECT sum(n) FROM orders; SHOW is_superuser") == "15\non", "the database has changed")
+        site.run("backups", "restore", "db")
+        check(site.sql("SELECT sum(n) FROM orders") == "7", "the earlier backup differs")
+
+
+def postgres_loads_the_dump_of_another_server_or_keeps_its_data() -> None:
+    with deployed(PROGRAM, "postgres") as site:
+        site.shell("db", "psql -U postgres -v ON_ERROR_STOP=1", r"""
+            CREATE ROLE "Old Owner"; CREATE ROLE reader; CREATE DATABASE old; \c old
+            CREATE EXTENSION citext; CREATE TABLE orders (id serial, note citext); CREATE TABLE notes (); ALTER TABLE notes OWNER TO "Old Owner";
+            INSERT INTO orders (note) VALUES (E'a\nALTER TABLE x OWNER TO y;\nb'); GRANT SELECT ON orders TO reader;""")
+        site.sql("CREATE TABLE before ()")
+        root = site.fleet.root
+        for name, flags in (("plain.sql", "--inserts"), ("custom.dump", "-Fc"), ("create.sql", "--create")):
+            with (root / name).open("wb") as file:
+                subprocess.run(site.command("exec", "db", "--", "pg_dump", "-U", "postgres", flags, "old"), stdout=file, env=crashes.environment(), check=True)
+        text = (root / "plain.sql").read_text()
+        (root / "plain.sql.gz").write_bytes(gzip.compress(text.encode()))
+        (root / "short.sql").write_text(text[:text.index("INSERT INTO")])
+        (root / "wide.sql").write_text(text, encoding="utf-16")
+        (root / "empty.sql").touch()
+        for name, message in (("short.sql", "is incomplete"), ("create.sql", "without --create"), ("wide.sql", "UTF-16"), ("empty.sql", "is empty")):
+            output = site.run("backups", "load", "db", name, code=1)
+            check(message in output, output)
+            rig.wait_until("the database keeps its data", lambda: "" == site.shell("web", 'psql -XAtqc "TABLE before" "$DATABASE_URL" 2>&1 || true'), 60, 0.3)
+        for name in ("plain.sql.gz", "custom.dump"):
+            site.run("backups", "load", "db", name)
+            found = site.sql("INSERT INTO orders DEFAULT VALUES; ALTER TABLE notes ADD n int; SELECT * FROM orders ORDER BY id; SHOW is_superuser")
+            check(found == "1|a\nALTER TABLE x OWNER TO y;\nb\n2|\noff", found)
+            site.sql("INSERT INTO notes VALUES (5)")
+        site.run("backups", "undo", "db")
+        check(site.sql("TABLE notes") == "5", "the undo has not brought back the previous data")
+
+
+def mariadb_takes_any_password_and_loads_dumps() -> None:
+    with deployed(PROGRAM, "mariadb") as site:
+        def sql(text: str) -> str:
+            return site.shell("web", 'MYSQL_PWD=$SPRING_DATASOURCE_PASSWORD mariadb --no-defaults -N -h "$DB_HOST" -P "$DB_PORT" -u app app', text)
+
+        sql("CREATE TABLE orders AS SELECT 7 AS n; CREATE VIEW total AS SELECT sum(n) FROM orders")
+        site.run("secret", "set", "db-password", given=PASSWORD)
+        dump = site.shell("db", "MYSQL_PWD=$MYSQL_ROOT_PASSWORD mariadb-dump -u root app")
+        sql("INSERT INTO orders VALUES (8)")
+        site.run("backups", "schedule")
+        site.run("backups", "now")
+        site.run("backups", "verify", "db")
+        site.run("backups", "unschedule", "--yes")
+        (site.fleet.root / "short.sql").write_text(dump[:dump.index("INSERT INTO")])
+        (site.fleet.root / "own.sql").write_text(dump.replace("DEFINER=`app`", "DEFINER=`gone`"))
+        (site.fleet.root / "other.sql").write_text("CREATE DATABASE shop; use shop; CREATE TABLE orders (n int);")
+        check("has the database shop" in site.run("backups", "load", "db", "other.sql", code=1), "the application's database would be empty")
+        check("is incomplete" in site.run("backups", "load", "db", "short.sql", code=1), "a truncated dump was loaded")
+        site.run("backups", "load", "db", "own.sql")
+        check(sql("SELECT * FROM total") == "7", "the loaded dump differs")
+        site.run("backups", "restore", "db")
+        check(sql("SELECT sum(n) FROM orders") == "15", "the restored backup differs")
+
+
+def redis_takes_any_password_and_is_restored() -> None:
+    with deployed(PROGRAM, "redis") as site:
+        site.shell("web", 'redis-cli -u "$REDIS_URL" set a 1')
+        site.run("secret", "set", "db-password", given=PASSWORD)
+        site.run("backups", "schedule")
+        site.run("backups", "now")
+        site.run("backups", "verify", "db")
+        site.run("backups", "get", "db", "--dump", "--output", "own.rdb")
+        for verb in (("restore", "db"), ("load", "db", "own.rdb")):
+            check(site.shell("web", 'redis-cli -u "$REDIS_URL" incr a') == "2", "the key differs")
+            site.run("backups", *verb)
+        check(site.shell("web", 'redis-cli -u "$REDIS_URL" get a') == "1", "the loaded key differs")
+
+
+if __name__ == "__main__":
+    if not database_site.has_requirements():
+        sys.exit(rig.skip_all(database_site.REQUIREMENTS))
+    sys.exit(machines.run_cases([postgres_has_no_superuser_for_the_application_and_takes_any_password,
+                                 a_hand_written_postgres_is_not_replaced_by_an_empty_one,
+                                 postgres_is_dumped_without_free_connections_and_keeps_its_settings,
+                                 modernize_keeps_the_data_and_the_backups_of_a_pasted_postgres,
+                                 postgres_loads_the_dump_of_another_server_or_keeps_its_data, mariadb_takes_any_password_and_loads_dumps,
+                                 redis_takes_any_password_and_is_restored]))
