@@ -90,59 +90,85 @@ verify() {
 
 # ---- a user's own dump ---------------------------------------------------------------------------
 
-# Prints the roles that the SQL file names as owners or grantees, and fails for a file that would
-# not end up whole in the database "app". The file itself is never rewritten, because a line that
-# looks like a command may be part of a string.
+# Prints the roles that the SQL file names as owners, as grantees or in policies. Fails for a file
+# that would not end up whole in the database "app". The file's statements are never rewritten,
+# because a line that looks like one may be part of a string.
 roles_of_script() {
-    awk '{ sub(/\r$/, "") }
+    awk -v role='("[^"]+"|[a-z_][a-z_0-9$]*)' '
+        function add_list(text) {
+            while (match(text, "^" role)) {
+                roles[substr(text, 1, RLENGTH)] = 1
+                if (substr(text, RLENGTH + 1, 2) != ", ") break
+                text = substr(text, RLENGTH + 3)
+            }
+        }
+        { sub(/\r$/, "") }
         copying { copying = $0 != "\\."; next }
         /^COPY .* FROM stdin;$/ { copying = 1 }
         /^-- PostgreSQL database dump/ { unfinished = !/complete/ }
         /^\\c(onnect)? / { problem = "switches databases: create it with pg_dump, without --create" }
-        /^(ALTER|GRANT|REVOKE) .*;$/ {
-            rest = $0
-            while (match(rest, / (OWNER TO|FOR ROLE) ("[^"]+"|[a-z_][a-z_0-9$]*)/)) {
-                role = substr(rest, RSTART + 10, RLENGTH - 10); rest = substr(rest, RSTART + RLENGTH)
-                roles[role] = 1
-            }
+        /^CREATE POLICY / && match($0, / TO /) { add_list(substr($0, RSTART + 4)) }
+        /^ALTER .*;$/ && match($0, / (OWNER TO|FOR ROLE) /) { add_list(substr($0, RSTART + 10)) }
+        /^(ALTER DEFAULT PRIVILEGES|GRANT|REVOKE) .*;$/ {
             sub(/( WITH GRANT OPTION)?;$/, "")
-            if (/(^| )(GRANT|REVOKE) / && match($0, / ("[^"]+"|[a-z_][a-z_0-9$]*)$/)) {
-                roles[substr($0, RSTART + 1)] = 1
-            }
+            if (match($0, " " role "$")) add_list(substr($0, RSTART + 1))
         }
         END {
             if (unfinished || copying) problem = "is incomplete"
             if (problem != "") { print "The dump " problem "." >"/dev/stderr"; exit 1 }
-            for (role in roles) if (role != "app" && role !~ /^pg_/) print role
+            for (name in roles) if (name != "app" && name !~ /^pg_/) print name
         }' "$1"
 }
 
-# The dump's roles exist while it loads, and "app" then takes over their objects. The objects of the
-# server's first superuser cannot be reassigned, so that role has another name meanwhile.
-load_script() {
-    roles=$(roles_of_script "$1")
-    [ -n "${GROUP:-}" ] || sql -c 'ALTER ROLE postgres RENAME TO flotilla_superuser'
-    printf '%s\n' "$roles" | sed -n 's/..*/CREATE ROLE &;/p' | sql
-    sql -o /dev/null -f "$1"
-    printf '%s\n' "$roles" | sed -n 's/..*/REASSIGN OWNED BY & TO app; DROP OWNED BY &; DROP ROLE &;/p' | sql
-    [ -n "${GROUP:-}" ] || sql -c 'ALTER ROLE flotilla_superuser RENAME TO postgres'
+# Gives "app" the objects of the roles, and drops them. Dropping a role would also drop its policies.
+take_over_roles() {
+    {
+        cat <<'SQL'
+CREATE FUNCTION pg_temp.take_over(old regrole) RETURNS void LANGUAGE plpgsql AS $$
+DECLARE owns bool := EXISTS (SELECT FROM pg_class WHERE relowner = old);
+BEGIN
+    EXECUTE format('REASSIGN OWNED BY %s TO app', old);
+    IF NOT EXISTS (SELECT FROM pg_policy WHERE old::oid = ANY (polroles)) THEN
+        EXECUTE format('DROP OWNED BY %1$s; DROP ROLE %1$s', old);
+        RETURN;
+    END IF;
+    IF old::text = 'postgres' THEN ALTER ROLE postgres RENAME TO postgres_of_dump; END IF;
+    IF owns THEN EXECUTE format('GRANT %s TO app', old); END IF;
+    RAISE WARNING 'The role % stays, without a login, because policies name it.', old;
+END$$;
+SQL
+        printf '%s\n' "$1" | sed -n "s/'/''/g; s/..*/SELECT pg_temp.take_over('&');/p"
+    } | sql -o /dev/null
 }
 
 # Loads the output of pg_dump, as SQL or in the custom format, into a new server without clients.
+# The dump's roles exist meanwhile. The objects of the server's first superuser cannot be reassigned,
+# so that role has another name meanwhile.
 load() {
     await_server
-    file=$PGDATA.load
+    file=$PGDATA.load script=$PGDATA.load
     cat >"$file"
+    if [ "$(head -c 5 "$file")" = PGDMP ]; then
+        script=$PGDATA.schema
+        pg_restore --schema-only --file "$script" "$file"
+    fi
+    roles=$(roles_of_script "$script")
     sql -c 'ALTER ROLE app SUPERUSER' # for the dump's extensions
     export PGUSER=app PGDATABASE=app
     sql -c 'SET client_min_messages = warning; DROP EXTENSION IF EXISTS postgis, vector' # the dump chooses their schemas
-    if [ "$(head -c 5 "$file")" = PGDMP ]; then
-        pg_restore --exit-on-error --no-owner --no-privileges --dbname app "$file"
+    [ -n "${GROUP:-}" ] || sql -c 'ALTER ROLE postgres RENAME TO flotilla_superuser'
+    printf '%s\n' "$roles" | sed -n 's/..*/CREATE ROLE &;/p' | sql
+    if [ "$script" = "$file" ]; then
+        # Since version 17, pg_dump writes this line even for an older server.
+        ! head -n 30 "$file" | grep -q '^SET transaction_timeout = 0;' || sed -i '1,30{/^SET transaction_timeout = 0;/d}' "$file"
+        sql -o /dev/null -f "$file"
     else
-        load_script "$file"
+        pg_restore --exit-on-error --dbname app "$file"
     fi
-    rm "$file"
+    rm -f "$file" "$script"
+    take_over_roles "$roles"
     sql -c ANALYZE
+    [ -n "${GROUP:-}" ] || sql -c 'ALTER ROLE flotilla_superuser RENAME TO postgres'
     [ -n "${GROUP:-}" ] || sql -U postgres -c 'ALTER ROLE app NOSUPERUSER'
 }
 
@@ -154,11 +180,14 @@ NOW='floor(extract(epoch FROM clock_timestamp()) * 1000)::bigint'
 FLUSHED="pg_current_wal_flush_lsn() - '0/0'"
 
 # Lets the slot keep a quarter of the available disk space, as a power of two from 64 MB to 8 GB.
-# Past that, the server drops the log at its next checkpoint. ALTER SYSTEM overrides the limit.
+# Past that, the server drops the log at its next checkpoint. ALTER SYSTEM overrides the limit. The
+# arguments are the size of the kept log, and limit.disk or 0, half of which counts as available.
 limit_kept_log() {
     free_kb=$(df -Pk "$PGDATA" | awk 'END { print $4 }')
+    free_mb=$((free_kb / 1024 + $1 / 1048576))
+    [ "$2" -eq 0 ] || [ $free_mb -lt $(($2 / 2097152)) ] || free_mb=$(($2 / 2097152))
     limit_mb=8192
-    while [ $limit_mb -gt 64 ] && [ $limit_mb -gt $(((free_kb / 1024 + $1 / 1048576) / 4)) ]; do
+    while [ $limit_mb -gt 64 ] && [ $limit_mb -gt $((free_mb / 4)) ]; do
         limit_mb=$((limit_mb / 2))
     done
     line="max_slot_wal_keep_size = ${limit_mb}MB"
@@ -219,15 +248,16 @@ write_log() {
     done
 }
 
-# Arguments: those of open_chain, the snapshot of the previous call, and the largest size to write.
-# Prints a line "CHAIN FROM TO MARKER TIME SNAPSHOT", and then the log from FROM to TO. That is empty
-# if nothing was committed since the previous call. MARKER is 0 unless the log is written to its end.
+# Arguments: those of open_chain, the snapshot of the previous call, the largest size to write, and
+# limit.disk. Prints a line "CHAIN FROM TO MARKER TIME SNAPSHOT", and then the log from FROM to TO.
+# That is empty if nothing was committed since the previous call. MARKER is 0 unless the log is
+# written to its end.
 read_log() {
     state=$(open_chain "$1" "$2" "$3")
     read -r chain from to time segment_size timeline snapshot <<END
 $state
 END
-    limit_kept_log $((to - from))
+    limit_kept_log $((to - from)) "$6"
     if [ "$chain $snapshot" = "$2 $4" ] && [ $((to - from)) -lt $((2 * segment_size)) ]; then
         echo "$chain $from $from 0 $time $snapshot"
         return
@@ -274,29 +304,53 @@ unpack_log() {
     done
 }
 
-# Replays the log, which begins at the position $1, up to the target $2, such as "lsn=0/1000". The
-# server fails unless it reaches that target, so a corrupt log never passes for a short one.
+# Prints a position just after the last commit until the time $1. PostgreSQL's own target of a time
+# would replay everything before the next commit, and DROP DATABASE deletes the files before that.
+find_last_commit() {
+    found=$(TZ=UTC pg_waldump --rmgr Transaction --path "$PGDATA/pg_wal" --timeline $((0x$timeline)) \
+        --start "$(sed -n 's/^START WAL LOCATION: \([^ ]*\).*/\1/p' "$PGDATA/backup_label")" 2>/dev/null |
+        awk -v target="$1" 'BEGIN { last = "0 0" }
+            match($0, /desc: COMMIT(_PREPARED [0-9]+:)? [-0-9]+ [0-9:.]+/) {
+                time = substr($0, RSTART + RLENGTH - 26, 26); sub(/ /, "T", time)
+                if (time > target "000") { print last; exit }
+                match($0, /lsn: [0-9A-F\/]+/); last = substr($0, RSTART + 5, RLENGTH - 5); sub(/\//, " ", last)
+            }')
+    [ -n "$found" ] || fail "The archived log is corrupt, or ends before that time."
+    echo $(((0x${found% *} << 32) + 0x${found#* } + 1))
+}
+
+# Replays the log, which begins at the position $1, up to the position $2, and then up to the time $3
+# if there is one. The server fails unless it reaches its target, so a corrupt log never passes for a
+# short one.
 replay() {
     [ "$(cat "$PGDATA/PG_VERSION")" = "$(postgres --version | sed 's/^[^0-9]*\([0-9]*\).*/\1/')" ] ||
         fail "At that time, the data was of PostgreSQL $(cat "$PGDATA/PG_VERSION"). Restore it to a service of that version."
     unpack_log "$1"
+    end=0
+    [ $# -lt 3 ] || end=$(find_last_commit "$3")
+    end=$((end > $2 ? end : $2))
     touch "$PGDATA/recovery.signal"
     # With hot_standby, the server would require the original's limits, which its arguments may set.
     postgres -h '' -c hot_standby=off -c archive_mode=off -c logging_collector=off -c shared_buffers=128MB \
         -c max_prepared_transactions=1024 -c restore_command=false -c recovery_target_timeline=current \
-        -c "recovery_target_$2" -c recovery_target_action=promote >/dev/shm/replay.log 2>&1 &
+        -c recovery_target= -c recovery_target_name= -c recovery_target_time= -c recovery_target_xid= \
+        -c "recovery_target_lsn=$(printf %X/%X $((end >> 32)) $((end % 4294967296)))" \
+        -c recovery_target_inclusive=off -c recovery_target_action=promote >/dev/shm/replay.log 2>&1 &
     server=$!
     until pg_isready --quiet; do
         kill -0 $server 2>/dev/null || fail "$(grep -v 'is starting up\|not accepting\|Hot standby' /dev/shm/replay.log | tail -n 20)"
         sleep 0.2
     done
+    dropped=$(sql -c "SELECT count(*) FROM pg_database WHERE datname = 'app' AND datconnlimit = -2")
+    sql -c "SELECT 'warning: the prepared transaction ' || gid || ' is still open' FROM pg_prepared_xacts" >&2
     kill -INT $server
     wait $server
+    [ "$dropped" = 0 ] || fail "At that time, the database was being dropped. Choose an earlier time."
 }
 
 case $1 in
-dump | restore | load | unpack_base | replay) "$@" ;;
-verify | read_log | base_backup | log_position)
+dump | restore | load) "$@" ;;
+verify | read_log | base_backup | log_position | unpack_base | replay)
     PGOPTIONS="$PGOPTIONS -c search_path=pg_catalog" # the application may have functions in "public"
     "$@"
     ;;

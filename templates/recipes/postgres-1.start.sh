@@ -16,17 +16,18 @@ initialize() {
     eval "initdb --username postgres --encoding UTF8 --data-checksums --auth-local trust \
         --auth-host scram-sha-256 ${POSTGRES_INITDB_ARGS:-} \"\$PGDATA.new\""
     echo 'host all all all scram-sha-256' >>"$PGDATA.new/pg_hba.conf"
-    postgres --single -c exit_on_error=on -D "$PGDATA.new" postgres >/dev/null <<'END'
+    postgres --single -c exit_on_error=on -D "$PGDATA.new" postgres >/dev/null <<'SQL'
 CREATE ROLE app LOGIN CREATEDB
 CREATE DATABASE app OWNER app
-END
+SQL
     # Only a superuser can create these extensions, and an image has them only on purpose.
-    postgres --single -c exit_on_error=on -D "$PGDATA.new" app >/dev/null <<'END'
+    postgres --single -c exit_on_error=on -D "$PGDATA.new" app >/dev/null <<'SQL'
 DO $$DECLARE wanted name; BEGIN \
     FOR wanted IN SELECT name FROM pg_available_extensions WHERE name IN ('postgis', 'vector') LOOP \
         EXECUTE format('CREATE EXTENSION %I', wanted); \
-    END LOOP; END$$
-END
+    END LOOP; \
+END$$
+SQL
     sync -f "$PGDATA.new"
     mv -T "$PGDATA.new" "$PGDATA"
 }
@@ -39,10 +40,10 @@ sql() {
 set_login() {
     until pg_isready --quiet --username postgres --dbname postgres; do sleep 0.2; done
     sql -U postgres -c '' 2>/dev/null || sql -U app -c 'CREATE ROLE postgres SUPERUSER LOGIN' || return
-    sql -U postgres <<'END'
+    sql -U postgres <<'SQL'
 \set password `printf %s "$POSTGRES_PASSWORD"`
 ALTER ROLE app PASSWORD :'password';
-END
+SQL
 }
 
 [ -e "$PGDATA/PG_VERSION" ] || initialize

@@ -87,7 +87,7 @@ def a_lost_machine_loses_a_minute_also_after_the_archive_has_moved() -> None:
         site.flotilla("backups", "now")
         with inserting(site) as acknowledged:
             write_for_longer_than_the_limit(acknowledged)
-            print(site.flotilla("backups", "status"), site.flotilla("changes"), flush=True)
+            print(site.flotilla("backups", "status"), flush=True)
             site.machine_of(first["node_id"]).power_off()
         wait_until("the volume is unreachable", lambda: volume(site)["state"] == "node_unreachable", LIMIT_S, 1)
         print(site.flotilla("backups", "restore", "--lost", "--yes", "--old-machine-is-off"), flush=True)

@@ -50,7 +50,7 @@ services:
 
 def write_spilo(directory: pathlib.Path) -> str:
     home = database_images.postgres_home()
-    replication = ("bin/pg_rewind", "bin/pg_waldump", "lib/libpqwalreceiver.so")
+    replication = ("bin/pg_rewind", "lib/libpqwalreceiver.so")
     tools = images.Layer().copy("/usr/bin/dash", "/usr/bin/curl", *(home / name for name in replication))
     tools.symlink("/usr/bin/sh", "dash").directory("/var/lib/postgresql", uid=999, gid=999).whiteout("/var/lib/postgresql/data")
     for name, module in (("patroni", "patroni.__main__ import main"), ("patronictl", "patroni.ctl import ctl as main")):

@@ -99,20 +99,25 @@ def an_idle_database_costs_no_snapshots_and_a_crash_breaks_no_chain() -> None:
 
 def the_log_is_limited_while_nothing_is_archived_and_the_gap_is_known() -> None:
     with deployed(PROGRAM, "postgres") as site:
+        site.edit_file("  db:\n", "  db:\n    limit: {disk: 1GiB}\n")
+        site.run("deploy")
         site.run("backups", "schedule")
         first = await_archive(site)
-        check(site.sql("SELECT setting::int BETWEEN 64 AND 8192 FROM pg_settings WHERE name = 'max_slot_wal_keep_size'") == "t", "the log has no limit")
+        check(site.sql("SHOW max_slot_wal_keep_size") == "128MB", "the log is not limited to an eighth of limit.disk")
         site.run("backups", "unschedule", "--yes")
         site.shell("db", "psql -U postgres", "ALTER SYSTEM SET max_slot_wal_keep_size = '16MB'; SELECT pg_reload_conf();")
         rig.wait_until("the archiver has ended", lambda: not has_archiver(site), LIMIT_S, 0.5)
         in_gap = site.sql(f"{MANY_ROWS} INSERT INTO filler TABLE filler; SELECT clock_timestamp()")
-        site.shell("db", "psql -U postgres", "CHECKPOINT; ALTER SYSTEM RESET max_slot_wal_keep_size; SELECT pg_reload_conf();")
+        site.shell("db", "psql -U postgres", "CHECKPOINT; ALTER SYSTEM RESET max_slot_wal_keep_size; SELECT pg_reload_conf(); "
+                                             "ALTER SYSTEM SET recovery_target = immediate;")
         site.run("backups", "schedule")
         check(await_archive(site)["id"] != first["id"], "the chain continues after its log was dropped")
         output = site.run("backups", "restore", "db", "--at", in_gap, code=1)
         check("does not cover that time" in output and "the nearest later time" in output, output)
-        site.run("backups", "restore", "db", "--at", "0s ago")
-        check(site.sql("SELECT count(*) FROM filler") == "80000", "the new base lacks the rows of the gap")
+        before_drop = site.sql("SELECT pg_sleep(0.01), clock_timestamp()").lstrip("|")
+        site.shell("db", "psql -c 'DROP DATABASE app' postgres")
+        site.run("backups", "restore", "db", "--at", before_drop)
+        check(site.sql("SELECT count(*) FROM filler") == "80000", "the restore to a time before DROP DATABASE lacks the rows of the gap")
 
 
 def the_archive_expires_with_its_volume_but_not_with_a_wrong_clock() -> None:
@@ -133,7 +138,8 @@ def the_archive_expires_with_its_volume_but_not_with_a_wrong_clock() -> None:
         rig.wait_until("the shorter pieces are deleted", lambda: before - list_snapshots(site), LIMIT_S, 0.5)
         site.run("backups", "restore", "db", "--at", time)
         check(site.sql("TABLE orders") == "1", "the row is lost")
-        site.run("remove", "--volumes", "--yes", "shop")
+        site.run("remove", "db", "--yes")
+        site.run("volume", "rm", "db-data", "--yes")
         rig.wait_until("the archiver has ended", lambda: not has_archiver(site), LIMIT_S, 0.5)
         check(list_snapshots(site), "the archive was deleted with its volume")
         clock.set(40 * DAY)

@@ -97,16 +97,17 @@ def modernize_keeps_the_data_and_the_backups_of_a_pasted_postgres() -> None:
 def postgres_loads_the_dump_of_another_server_or_keeps_its_data() -> None:
     with deployed(PROGRAM, "postgres") as site:
         site.shell("db", "psql -U postgres -v ON_ERROR_STOP=1", r"""
-            CREATE ROLE "Old Owner"; CREATE ROLE reader; CREATE DATABASE old; \c old
+            CREATE ROLE "Old Owner"; CREATE ROLE reader; CREATE ROLE auditor; CREATE DATABASE old; \c old
             CREATE EXTENSION citext; CREATE TABLE orders (id serial, note citext); CREATE TABLE notes (); ALTER TABLE notes OWNER TO "Old Owner";
-            INSERT INTO orders (note) VALUES (E'a\nALTER TABLE x OWNER TO y;\nb'); GRANT SELECT ON orders TO reader;""")
+            INSERT INTO orders (note) VALUES (E'a\nALTER TABLE x OWNER TO y;\nb'); GRANT SELECT ON orders TO reader;
+            ALTER TABLE notes ENABLE ROW LEVEL SECURITY, FORCE ROW LEVEL SECURITY; CREATE POLICY own ON notes TO auditor, "Old Owner" USING (true);""")
         site.sql("CREATE TABLE before ()")
         root = site.fleet.root
         for name, flags in (("plain.sql", "--inserts"), ("custom.dump", "-Fc"), ("create.sql", "--create")):
             with (root / name).open("wb") as file:
                 subprocess.run(site.command("exec", "db", "--", "pg_dump", "-U", "postgres", flags, "old"), stdout=file, env=crashes.environment(), check=True)
         text = (root / "plain.sql").read_text()
-        (root / "plain.sql.gz").write_bytes(gzip.compress(text.encode()))
+        (root / "plain.sql.gz").write_bytes(gzip.compress(text.replace("SET lock_timeout", "SET transaction_timeout = 0;\nSET lock_timeout").encode()))
         (root / "short.sql").write_text(text[:text.index("INSERT INTO")])
         (root / "wide.sql").write_text(text, encoding="utf-16")
         (root / "empty.sql").touch()

@@ -640,24 +640,17 @@ int offsite_select_host(struct offsite_command_context *o, uint32_t host)
     return CLIENT_OK;
 }
 
-/* The last host stays if it can, because any other one needs a base backup first. */
 static int choose_archive_host(struct offsite_command_context *o, const json_t *volume,
                                const json_t **ret_host)
 {
-    const json_t *record = json_object_get(json_object_get(volume, "backup"), "archive");
     json_t *hosts = NULL;
     json_t *nodes = NULL;
     bool has_all = false;
     CLIENT_TRY(list_hosts(o, &hosts, &has_all));
     CLIENT_TRY(offsite_api_get_json(o, CLI_FLEET_NODES, &nodes));
-    const json_t *host = cli_row(hosts, "id", client_number(record, "node_id"));
-    if (host == NULL || json_member_is_true(host, "is_full") ||
-        client_number(host, "id") == client_number(volume, "node_id")) {
-        host = cli_row(hosts, "id",
-                       place_volume(hosts, json_object_get(nodes, "nodes"), volume).first);
-    }
-    *ret_host = host;
-    return host != NULL ? CLIENT_OK : CLIENT_FAILED;
+    *ret_host =
+        cli_row(hosts, "id", place_volume(hosts, json_object_get(nodes, "nodes"), volume).archive);
+    return *ret_host != NULL ? CLIENT_OK : CLIENT_FAILED;
 }
 
 int offsite_prepare_archive(struct offsite_command_context *o, const json_t *volume,

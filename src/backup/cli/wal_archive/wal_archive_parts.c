@@ -59,18 +59,19 @@ static json_t *describe_stream(const json_t *snapshot, const char *id, uint64_t 
                      (json_int_t)skip, "repository", json_object_get(snapshot, "repository"));
 }
 
-/* Returns the recovery target, with a time on the clock of the database's machine. While PostgreSQL
- * reads its settings, it does not know the zone "Z". */
-static const char *format_target(struct offsite_command_context *o, const struct wal_record *stop,
+/* Returns the target for the recipe's operation "replay", whose time is on the clock of the
+ * database's machine, and has no "Z". */
+static const char *format_target(struct offsite_command_context *o, const struct wal_plan *plan,
                                  clk_ms time_ms)
 {
+    const struct wal_record *stop = plan->stop;
     if (time_ms == WAL_CHAIN_LATEST) {
-        return offsite_sprintf(o, "lsn=%X/%X", (unsigned)(stop->marker >> 32),
-                               (unsigned)stop->marker);
+        return offsite_sprintf(o, "%llu", (unsigned long long)stop->marker);
     }
     const char *time =
         format_time(o, wal_archive_number_tag(stop->origin, "clock:") - (stop->time_ms - time_ms));
-    return offsite_sprintf(o, "time=%.*s+00", (int)strlen(time) - 1, time);
+    return offsite_sprintf(o, "%llu %.*s", (unsigned long long)plan->base->to,
+                           (int)strlen(time) - 1, time);
 }
 
 /* Returns NULL if the catalog lacks the time. */
@@ -90,7 +91,7 @@ static json_t *plan_part(struct offsite_command_context *o, const struct wal_cat
                                      piece->to - piece->from, reached - piece->from));
     }
     const char *time = format_time(o, min_u64(plan.stop->time_ms, time_ms));
-    const char *target = format_target(o, plan.stop, time_ms);
+    const char *target = format_target(o, &plan, time_ms);
     const json_t *base = plan.base->origin;
     return offsite_keep_json_until_exit(
         o, json_pack("{s:I,s:s,s:s,s:s,s:I,s:o,s:o,s:s}", "end", (json_int_t)plan.stop->to,

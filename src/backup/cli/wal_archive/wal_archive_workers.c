@@ -144,10 +144,17 @@ static int read_piece(struct offsite_command_context *o, const json_t *volume,
                       struct wal_progress *next, struct wal_record *piece, int *ret_fd)
 {
     const char *directory = client_text(volume, "directory");
+    json_t *service = NULL;
+    CLIENT_TRY(
+        offsite_api_get_json(o,
+                             offsite_sprintf(o, CLI_FLEET_SERVICES "/%s",
+                                             client_text(wal_archive_service_of(volume), "name")),
+                             &service));
     const char *operation = offsite_sprintf(
-        o, "read_log %08x '%s' %llu '%s' %d", crc32c(0, directory, strlen(directory)), next->chain,
-        (unsigned long long)next->closed, next->idle_snapshot, WAL_PIECE_MAX);
-    struct output_line line;
+        o, "read_log %08x '%s' %llu '%s' %d %llu", crc32c(0, directory, strlen(directory)),
+        next->chain, (unsigned long long)next->closed, next->idle_snapshot, WAL_PIECE_MAX,
+        (unsigned long long)client_number(json_object_get(service, "limit"), "disk"));
+    struct output_line line = {0};
     struct stat file;
     CLIENT_TRY(run_operation(o, volume, operation, &line, ret_fd));
     const uint64_t line_bytes = line.rest.len + 1;
@@ -229,7 +236,7 @@ static int take_base(struct offsite_command_context *o, const json_t *volume,
 {
     const json_t *summary = NULL;
     const char *data = "";
-    struct output_line line;
+    struct output_line line = {0};
     int output = -1;
     CLIENT_TRY(store_base_data(o, volume, base, &data));
     CLIENT_TRY(run_operation(o, volume,

@@ -43,7 +43,10 @@ struct copy_placement copy_placement_choose(const struct copy_host *hosts, size_
                                             const struct copied_volume *volume)
 {
     const uint32_t first = choose_host(hosts, count, volume, 0);
-    return (struct copy_placement){
-        .first = first,
-        .second = volume->is_replica ? choose_host(hosts, count, volume, first) : 0};
+    const uint32_t other = choose_host(hosts, count, volume, first);
+    struct copy_placement placement = {first, volume->is_replica ? other : 0, first};
+    for (size_t i = 0; i < count; i++) {
+        placement.archive = hosts[i].node == other && !hosts[i].is_full ? other : placement.archive;
+    }
+    return placement;
 }

@@ -30,6 +30,8 @@ struct copied_volume {
 struct copy_placement {
     uint32_t first;
     uint32_t second; /* a replica group survives the loss of any node, so its backup must too */
+    /* for a write-ahead log; if possible not `first`, so that no lost node takes both histories */
+    uint32_t archive;
 };
 
 /* `hosts` is ordered by node ID. */

@@ -195,6 +195,7 @@ static void complete_tree(const struct doc *node, const struct doc *origin)
 static enum err parse_recipe(const struct database_entry *entry, struct arena *arena,
                              struct doc **ret_first, struct err_note *note)
 {
+    CHECK(entry->program != NULL); /* read_entry has found it */
     const char *name = entry->is_replicated ? "postgres-ha-1" : entry->program->recipe;
     const struct recipe_file *file = recipe_find_file(bytes_of_str(name), ".yaml");
     const struct doc *root = NULL;

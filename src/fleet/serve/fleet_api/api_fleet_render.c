@@ -512,6 +512,7 @@ static enum err render_instance_limits(struct render_context *s)
     json_out_field_double(out, "cpu", s->manifest.limit.cpu / 1000.0);
     json_out_field_double(out, "cpu_max", s->manifest.limit.cpu_max / 1000.0);
     json_out_field_u64(out, "memory", s->manifest.limit.memory);
+    json_out_field_u64(out, "disk", s->manifest.limit.disk);
     json_out_object_end(out);
     return ERR_OK;
 }

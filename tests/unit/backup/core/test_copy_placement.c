@@ -36,6 +36,18 @@ static void a_full_host_is_used_only_if_all_are_full(void **state)
     assert_int_equal(first_host(hosts, volume), 3);
 }
 
+static void the_archive_avoids_the_node_with_the_dumps_while_another_has_space(void **state)
+{
+    (void)state;
+    struct copy_host hosts[] = {{.node = 1}, {.node = 2}, {.node = 3}};
+    const struct copied_volume volume = {.node = 1, .is_readable = true};
+    assert_int_equal(copy_placement_choose(hosts, 3, &volume).archive, 3);
+    assert_int_equal(copy_placement_choose(hosts, 2, &volume).archive, 2);
+    assert_int_equal(copy_placement_choose(hosts, 1, &volume).archive, 1);
+    hosts[2].is_full = true;
+    assert_int_equal(copy_placement_choose(hosts, 3, &volume).archive, 2);
+}
+
 static void every_copy_survives_the_loss_of_the_volumes_node(void **state)
 {
     (void)state;
@@ -78,6 +90,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(copies_go_to_the_next_node_preferably_in_another_zone),
         cmocka_unit_test(a_full_host_is_used_only_if_all_are_full),
+        cmocka_unit_test(the_archive_avoids_the_node_with_the_dumps_while_another_has_space),
         cmocka_unit_test(every_copy_survives_the_loss_of_the_volumes_node),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
