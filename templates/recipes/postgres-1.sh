@@ -293,14 +293,16 @@ unpack_log() {
     segment_size=$(echo "$control" | sed -n 's/^Bytes per WAL segment: *//p')
     timeline=$(printf %08X "$(sed -n 's/^START TIMELINE: //p' "$PGDATA/backup_label")")
     at=$1
-    # A base backup begins in a new segment, so the padding of the first one is never read.
     { head -c $((at % segment_size)) /dev/zero; cat; } | while :; do
         file=$PGDATA/pg_wal/$(segment_name "$at")
         dd of="$file" bs=1048576 count=$((segment_size / 1048576)) iflag=fullblock status=none
         size=$(wc -c <"$file")
         head -c $((segment_size - size)) /dev/zero >>"$file"
+        # pg_waldump reads the header of any file. A base backup begins in a new segment, so it does
+        # not need the first one.
+        [ "$size" -gt 0 ] && [ $((at % segment_size)) -eq 0 ] || rm "$file"
         [ "$size" -eq "$segment_size" ] || break
-        at=$((at + segment_size))
+        at=$((at - at % segment_size + segment_size))
     done
 }
 
@@ -308,14 +310,14 @@ unpack_log() {
 # would replay everything before the next commit, and DROP DATABASE deletes the files before that.
 find_last_commit() {
     found=$(TZ=UTC pg_waldump --rmgr Transaction --path "$PGDATA/pg_wal" --timeline $((0x$timeline)) \
-        --start "$(sed -n 's/^START WAL LOCATION: \([^ ]*\).*/\1/p' "$PGDATA/backup_label")" 2>/dev/null |
+        --start "$(sed -n 's/^START WAL LOCATION: \([^ ]*\).*/\1/p' "$PGDATA/backup_label")" 2>/dev/shm/waldump.log |
         awk -v target="$1" 'BEGIN { last = "0 0" }
             match($0, /desc: COMMIT(_PREPARED [0-9]+:)? [-0-9]+ [0-9:.]+/) {
                 time = substr($0, RSTART + RLENGTH - 26, 26); sub(/ /, "T", time)
                 if (time > target "000") { print last; exit }
                 match($0, /lsn: [0-9A-F\/]+/); last = substr($0, RSTART + 5, RLENGTH - 5); sub(/\//, " ", last)
             }')
-    [ -n "$found" ] || fail "The archived log is corrupt, or ends before that time."
+    [ -n "$found" ] || fail "The archived log is corrupt, or ends before that time. $(cat /dev/shm/waldump.log)"
     echo $(((0x${found% *} << 32) + 0x${found#* } + 1))
 }
 

@@ -98,13 +98,16 @@ def the_loss_of_all_machines_loses_a_minute_with_off_site_backups() -> None:
     with Production(offsite=True) as site:
         deploy_shop(site)
         site.operator.sh("cp .config/flotilla/backup-*.key backup.key")
-        site.flotilla("backups", "now")
+        site.flotilla("stop", "shop/db")
+        site.flotilla("backups", "now")  # has the files instead of a dump
+        site.flotilla("start", "shop/db")
         with inserting(site) as acknowledged:
             write_for_longer_than_the_limit(acknowledged)
             for machine in site.machines:
                 machine.power_off()
         new = site.add_machine()
         print(site.operator.run("flotilla", "cluster", "up", new.destination, "--from", "/usr/local/bin/flotilla", "--restore", "backup.key", "--yes"))
+        site.flotilla("start", "shop/db")  # the backup has it as stopped
         check_loss(site, acknowledged)
 
 

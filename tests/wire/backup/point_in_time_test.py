@@ -10,6 +10,7 @@ import pathlib
 import re
 import subprocess
 import sys
+import time
 from typing import Any
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / "lib"))
@@ -18,11 +19,12 @@ import machines  # noqa: E402
 import rig  # noqa: E402
 from database_site import DatabaseSite, deployed  # noqa: E402
 from rig import check  # noqa: E402
-from wall_clock import DAY, WallClock  # noqa: E402
+from wall_clock import DAY, HOUR, WallClock  # noqa: E402
 
 PROGRAM = pathlib.Path(sys.argv[1]).resolve()
 CLOCK_LIBRARY = pathlib.Path(__file__).resolve().parents[3] / "build/tests/lib/wall_clock.so"
 LIMIT_S = 180
+SURVEY_EVERY_S = 10
 # The log of these rows spans several segments, and closes a piece.
 MANY_ROWS = "CREATE TABLE filler AS SELECT n, repeat('x', 1000) FROM generate_series(1, 40000) n;"
 
@@ -48,6 +50,14 @@ def has_archiver(site: DatabaseSite) -> bool:
     return subprocess.run(["pgrep", "--parent", str(site.fleet.any().process.pid), "--full", "backup-archiver"], capture_output=True, check=False).returncode == 0
 
 
+def restart_with_clock(site: DatabaseSite) -> WallClock:
+    node, clock = site.fleet.any(), WallClock(CLOCK_LIBRARY, site.fleet.root / "wall-clock")
+    node.stop()
+    node.start(clock.prefix())
+    site.fleet.wait_settled()
+    return clock
+
+
 def a_dropped_table_comes_back_with_its_last_row() -> None:
     with deployed(PROGRAM, "postgres") as site:
         site.sql("CREATE TABLE orders AS SELECT 1 AS n")
@@ -67,8 +77,8 @@ def a_dropped_table_comes_back_with_its_last_row() -> None:
 
         output = site.run("backups", "restore", "db", "--at", "2 days ago", code=1)
         check(f'the nearest later time is "{first["first"][:19].replace("T", " ")} UTC"' in output, output)
-        for time, message in (("2027-01-03 14:05", "a time with a zone"), ("2999-01-01 00:00 UTC", "in the future")):
-            check(message in site.run("backups", "restore", "db", "--at", time, code=2), time)
+        for text, message in (("2027-01-03 14:05", "a time with a zone"), ("2999-01-01 00:00 UTC", "in the future")):
+            check(message in site.run("backups", "restore", "db", "--at", text, code=2), text)
         check(await_archive(site)["id"] != first["id"], "the restored data continues the chain of the replaced data")
         site.run("backups", "now")
         check("Replaying the archive in verifying-db" in site.run("backups", "verify", "db"), "the archive was not replayed")
@@ -88,9 +98,9 @@ def an_idle_database_costs_no_snapshots_and_a_crash_breaks_no_chain() -> None:
 
         def pass_idle_round() -> str:
             """Returns a time after the last marker, or "" if the round has stored a piece, as that of a new archiver does."""
-            before, time = list_snapshots(site), site.sql("SELECT clock_timestamp()")
+            before, now = list_snapshots(site), site.sql("SELECT clock_timestamp()")
             await_archive(site)
-            return time if before and before == list_snapshots(site) else ""
+            return now if before and before == list_snapshots(site) else ""
 
         idle_time = rig.wait_until("an idle database is not archived again", pass_idle_round, LIMIT_S)
         site.run("backups", "restore", "db", "--at", idle_time)
@@ -122,21 +132,18 @@ def the_log_is_limited_while_nothing_is_archived_and_the_gap_is_known() -> None:
 
 def the_archive_expires_with_its_volume_but_not_with_a_wrong_clock() -> None:
     with deployed(PROGRAM, "postgres") as site:
-        node, clock = site.fleet.any(), WallClock(CLOCK_LIBRARY, site.fleet.root / "wall-clock")
-        node.stop()
-        node.start(clock.prefix())
-        site.fleet.wait_settled()
+        clock = restart_with_clock(site)
         site.run("backups", "schedule")
         await_archive(site)
         site.sql("CREATE TABLE orders AS SELECT 1 AS n")
-        time = site.sql("SELECT clock_timestamp()")
+        with_row = site.sql("SELECT clock_timestamp()")
         await_archive(site)
         site.sql(f"DROP TABLE orders; {MANY_ROWS}")
         await_archive(site)
         before = list_snapshots(site)
         clock.set(30 * DAY)
         rig.wait_until("the shorter pieces are deleted", lambda: before - list_snapshots(site), LIMIT_S, 0.5)
-        site.run("backups", "restore", "db", "--at", time)
+        site.run("backups", "restore", "db", "--at", with_row)
         check(site.sql("TABLE orders") == "1", "the row is lost")
         site.run("remove", "db", "--yes")
         site.run("volume", "rm", "db-data", "--yes")
@@ -146,9 +153,28 @@ def the_archive_expires_with_its_volume_but_not_with_a_wrong_clock() -> None:
         rig.wait_until("the archive is empty", lambda: not list_snapshots(site), LIMIT_S, 0.5)
 
 
+def the_default_schedule_takes_hourly_backups_and_another_does_not() -> None:
+    with deployed(PROGRAM, "redis") as site:
+        def last_backup() -> str:
+            status = json.loads(site.run("backups", "status", "--json"))
+            return str(status["succeeded"] if status["node_id"] == 0 else "")
+
+        clock = restart_with_clock(site)
+        clock.set(DAY - int(time.time()) % DAY + 6 * HOUR)
+        for flags, is_hourly in (((), True), (("--cron", "0 4 * * *"), False)):
+            earlier = last_backup()
+            site.run("backups", "schedule", *flags)
+            first = rig.wait_until("a backup has ended", lambda: (now := last_backup()) > earlier and now, LIMIT_S, 0.5)
+            clock.set(clock.step_s + HOUR + 60)
+            deadline = time.monotonic() + 3 * SURVEY_EVERY_S
+            rig.wait_until("another backup has ended", lambda: last_backup() > first or (not is_hourly and time.monotonic() > deadline), LIMIT_S, 0.5)
+            check(is_hourly or last_backup() == first, "a chosen schedule has an extra backup")
+
+
 if __name__ == "__main__":
     if not database_site.has_requirements():
         sys.exit(rig.skip_all(database_site.REQUIREMENTS))
     sys.exit(machines.run_cases([a_dropped_table_comes_back_with_its_last_row, an_idle_database_costs_no_snapshots_and_a_crash_breaks_no_chain,
                                  the_log_is_limited_while_nothing_is_archived_and_the_gap_is_known,
-                                 the_archive_expires_with_its_volume_but_not_with_a_wrong_clock]))
+                                 the_archive_expires_with_its_volume_but_not_with_a_wrong_clock,
+                                 the_default_schedule_takes_hourly_backups_and_another_does_not]))

@@ -371,17 +371,18 @@ static int replace_volume(struct offsite_command_context *o, const char *name, j
 /* Without --backup, a database gets its last archived commits. A broken archive must not prevent
  * the restore of the cluster. */
 static int restore_newest_data(const struct cluster_restore *r, const char *name, json_t *part,
-                               const char *node)
+                               const json_t *volume, const char *node)
 {
-    json_t *newer = json_is_true(json_object_get(r->journal, "avoids_failed"))
-                        ? wal_archive_find_newer_part(r->o, name, part)
+    json_t *newer = wal_archive_service_of(volume) != NULL &&
+                            json_is_true(json_object_get(r->journal, "avoids_failed"))
+                        ? wal_archive_find_newer_part(r->o, volume, part)
                         : NULL;
     if (newer != NULL && replace_volume(r->o, name, newer, node) == CLIENT_OK) {
         return CLIENT_OK;
     }
     if (newer != NULL) {
         (void)client_fail(r->o->client, CLIENT_OK,
-                          "warning: volume %s gets only its last dump; for later commits, use "
+                          "warning: volume %s gets only its last backup; for later commits, use "
                           "flotilla backups restore --at",
                           name);
     }
@@ -394,12 +395,15 @@ static int restore_volumes(const struct cluster_restore *r, bool dumps)
     struct offsite_command_context *o = r->o;
     json_t *parts = json_object_get(r->index, "volumes");
     json_t *list = NULL;
+    json_t *volumes = NULL;
+    CLIENT_TRY(offsite_api_get_json(o, CLI_VOLUMES, &volumes));
     for (void *at = json_object_iter(parts); at != NULL; at = json_object_iter_next(parts, at)) {
         json_t *part = json_object_iter_value(at);
         const char *name = offsite_restored_name(o, json_object_iter_key(at), part);
         const char *step = offsite_sprintf(o, "volume %s", name);
-        if (cli_fleet_field_is_truthy(part, "service") != dumps || is_step_done(r, step) ||
-            !is_part_needed(r, part)) {
+        const json_t *volume = cli_volume_find(volumes, name);
+        const bool needs_loader = offsite_is_dump(part) || wal_archive_service_of(volume) != NULL;
+        if (needs_loader != dumps || is_step_done(r, step) || !is_part_needed(r, part)) {
             continue;
         }
         CLIENT_TRY(offsite_poll_api_until(o, "the nodes to accept services", CLI_FLEET_NODES,
@@ -407,7 +411,7 @@ static int restore_volumes(const struct cluster_restore *r, bool dumps)
         CLIENT_TRY(offsite_api_get_json(o, CLI_FLEET_NODES, &list));
         const char *node = choose_new_node_for_volumes(r, json_object_get(list, "nodes"),
                                                        client_text(part, "node"));
-        if (restore_newest_data(r, name, part, node) == CLIENT_OK) {
+        if (restore_newest_data(r, name, part, volume, node) == CLIENT_OK) {
             CLIENT_TRY(mark_step_done_in_journal(r, step));
         }
     }

@@ -68,21 +68,24 @@ static int choose_parts_for_time(struct restore_plan *plan, json_t *names)
                              "select a backup from flotilla backups list with --backup");
 }
 
-/* An archive that cannot be read must not make a much older dump pass for the newest data. */
+/* An archive that cannot be read must not make a much older dump pass for the newest data. The
+ * archive may reach further than its record says, and may be that of a removed namesake. */
 static int choose_last_commits(struct restore_plan *plan, const json_t *volume)
 {
     const json_t *backup = json_object_get(volume, "backup");
+    const clk_ms recorded_ms = cli_fleet_time_field(json_object_get(backup, "archive"), "last");
+    const clk_ms dumped_ms =
+        max_u64(cli_fleet_time_field(backup, "time"), cli_fleet_time_field(volume, "made"));
     json_t *part = NULL;
-    if (!restore_is_lost(volume) || wal_archive_service_of(volume) == NULL ||
-        cli_fleet_time_field(json_object_get(backup, "archive"), "last") <=
-            cli_fleet_time_field(backup, "time")) {
+    if (!restore_is_lost(volume) || wal_archive_service_of(volume) == NULL || recorded_ms == 0) {
         return CLIENT_OK;
     }
-    if (wal_archive_find_part(plan->o, volume, WAL_CHAIN_LATEST, &part) != CLIENT_OK) {
+    if (wal_archive_find_part(plan->o, volume, WAL_CHAIN_LATEST, &part) != CLIENT_OK &&
+        recorded_ms > dumped_ms) {
         return client_next(CLIENT_FAILED, "try again, or use older data with --backup and an ID "
                                           "from flotilla backups list");
     }
-    if (cli_fleet_time_field(part, "time") > cli_fleet_time_field(backup, "time")) {
+    if (cli_fleet_time_field(part, "time") > dumped_ms) {
         (void)json_object_set(plan->parts, client_text(volume, "name"), part);
     }
     return CLIENT_OK;

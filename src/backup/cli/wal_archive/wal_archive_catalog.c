@@ -120,10 +120,11 @@ static enum wal_retention choose_retention(const struct offsite_command_context 
     if (json_member_is_true(o->repository, "is_short_of_space")) {
         return WAL_RETAIN_NEWEST;
     }
-    return wal_archive_service_of(volume) != NULL &&
-                   client_number(record, "node_id") == client_number(o->repository, "node_id")
-               ? WAL_RETAIN_WHILE_USED
-               : WAL_RETAIN_BY_AGE;
+    /* A step of the clock can hide the record, and must not expire the archive. */
+    const bool is_former = record != NULL && client_number(record, "node_id") !=
+                                                 client_number(o->repository, "node_id");
+    return wal_archive_service_of(volume) != NULL && !is_former ? WAL_RETAIN_WHILE_USED
+                                                                : WAL_RETAIN_BY_AGE;
 }
 
 /* Data without a base is that of a failed base backup, because none runs at this time. */

@@ -4,7 +4,6 @@
 #include "fleet_cli/cli_volume.h"
 #include "json_in/json_member.h"
 #include "loop/loop.h"
-#include "manifest/manifest_database.h"
 
 /* A running database's newest commits reach the archive within this time. */
 #define CATCH_UP_WAIT CLK_S(90)
@@ -186,30 +185,30 @@ int wal_archive_find_part(struct offsite_command_context *o, const json_t *volum
                        describe_neighbor(o, "later", near.after_ms));
 }
 
-json_t *wal_archive_find_newer_part(struct offsite_command_context *o, const char *volume,
-                                    const json_t *dump)
+json_t *wal_archive_find_newer_part(struct offsite_command_context *o, const json_t *volume,
+                                    const json_t *stored)
 {
     struct offsite_command_context archive = *o;
     json_t *snapshots = offsite_keep_json_until_exit(o, json_array());
     json_t *lineage = offsite_keep_json_until_exit(o, json_object());
     json_t *backups = NULL;
+    const char *name = client_text(volume, "name");
     archive.is_archive = true;
-    if (!cli_fleet_field_is(dump, "dump", MANIFEST_POSTGRES_RECIPE "dump")) {
-        return NULL;
-    }
     const int code = offsite_list_snapshots_by_tag(o, OFFSITE_TAG, &backups);
     JSON_IN_FOREACH (backup, backups) {
-        if (strncmp(client_text(backup, "id"), client_text(dump, "backup"), OFFSITE_ID_LEN) == 0) {
+        if (strncmp(client_text(backup, "id"), client_text(stored, "backup"), OFFSITE_ID_LEN) ==
+            0) {
             (void)json_object_set(lineage, offsite_cluster_of(backup), json_true());
         }
     }
     if (code != CLIENT_OK ||
-        wal_archive_list_snapshots(&archive, offsite_sprintf(o, OFFSITE_VOLUME_TAG "%s", volume),
+        wal_archive_list_snapshots(&archive, offsite_sprintf(o, OFFSITE_VOLUME_TAG "%s", name),
                                    lineage, snapshots) != CLIENT_OK) {
-        (void)client_fail(o->client, CLIENT_OK, "warning: volume %s gets only its last dump",
-                          volume);
+        (void)client_fail(o->client, CLIENT_OK, "warning: volume %s gets only its last backup",
+                          name);
     }
-    const struct wal_catalog catalog = wal_archive_read_catalog(o, snapshots, volume);
-    json_t *part = plan_part(o, &catalog, WAL_CHAIN_LATEST, client_text(dump, "service"));
-    return cli_fleet_time_field(part, "time") > cli_fleet_time_field(dump, "time") ? part : NULL;
+    const struct wal_catalog catalog = wal_archive_read_catalog(o, snapshots, name);
+    json_t *part = plan_part(o, &catalog, WAL_CHAIN_LATEST,
+                             client_text(wal_archive_service_of(volume), "name"));
+    return cli_fleet_time_field(part, "time") > cli_fleet_time_field(stored, "time") ? part : NULL;
 }

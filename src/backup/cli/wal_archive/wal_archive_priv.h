@@ -48,7 +48,7 @@ struct wal_progress {
     clk_ms last_ms;
     uint64_t last_end; /* `stored` as of `last_ms` */
     char base_error[WAL_ERROR_MAX];
-    bool lacks_new_bases; /* several attempts in a row have failed */
+    bool lacks_new_bases; /* the newest base is two days old */
 };
 
 /* `volume` is a row of the list of volumes. These print their errors. */

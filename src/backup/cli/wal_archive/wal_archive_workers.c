@@ -274,11 +274,13 @@ int wal_archive_renew_base(struct offsite_command_context *o, const json_t *volu
     struct wal_record taken = {.is_base = true, .chain = head.chain, .from = head.to};
     progress->base_end = base != NULL ? base->to : 0;
     progress->first_ms = wal_chain_find_neighbors(&catalog, 0).after_ms;
+    progress->lacks_new_bases = base != NULL && head.time_ms > base->time_ms + 2 * WAL_CHAIN_DAY_MS;
     /* The archiver first learns that a base exists or is gone, because a new one may take hours. */
     if (was_known != (base != NULL) || (base != NULL && !wal_chain_is_base_due(base, &head))) {
         return CLIENT_OK;
     }
     CLIENT_TRY(take_base(o, volume, &taken));
+    progress->lacks_new_bases = false;
     progress->idle_snapshot[0] = '\0'; /* the base needs a marker after its end */
     progress->base_end = base != NULL ? base->to : taken.to;
     progress->first_ms =

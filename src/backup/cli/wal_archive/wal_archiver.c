@@ -18,15 +18,14 @@
 #include <unistd.h>
 
 /* With the time that a piece takes, and a change of leader, this must stay below a minute. */
-#define PIECE_EVERY         CLK_S(20)
-#define PIECE_RETRY         CLK_S(5)
-#define PIECE_TIMEOUT       CLK_S(600)
-#define BASE_CHECK_EVERY    CLK_S(1200)
-#define BASE_RETRY_MIN      CLK_S(10)
-#define BASE_RETRY_REPORTED CLK_S(80)
-#define BASE_TIMEOUT        CLK_S(24 * 3600)
-#define SURVEY_EVERY        CLK_S(5)
-#define EXPIRY_DELAY        CLK_S(60) /* a new leader first stores the newest commits */
+#define PIECE_EVERY      CLK_S(20)
+#define PIECE_RETRY      CLK_S(5)
+#define PIECE_TIMEOUT    CLK_S(600)
+#define BASE_CHECK_EVERY CLK_S(1200)
+#define BASE_RETRY_MIN   CLK_S(10)
+#define BASE_TIMEOUT     CLK_S(24 * 3600)
+#define SURVEY_EVERY     CLK_S(5)
+#define EXPIRY_DELAY     CLK_S(60) /* a new leader first stores the newest commits */
 
 enum {
     TICK_MS = 250,
@@ -89,6 +88,7 @@ static const char *explain_lag(const struct wal_progress *progress)
 {
     return progress->base_error[0] != '\0' ? progress->base_error
            : progress->base_end == 0       ? "The base backup is in progress."
+           : progress->lacks_new_bases     ? "The newest base backup is more than two days old."
            : progress->has_backlog         ? "The archive is catching up with the log."
                                            : "";
 }
@@ -169,7 +169,7 @@ static void finish_piece(struct database *db, bool has_succeeded)
 static void finish_base(struct database *db, bool has_succeeded)
 {
     const struct worker_outcome *outcome = db->base.outcome;
-    const bool has_lost_base = db->progress.base_end > 0 && outcome->progress.base_end == 0;
+    const bool needs_base = outcome->progress.base_end == 0 || outcome->progress.lacks_new_bases;
     if (has_succeeded &&
         (db->progress.base_end == 0 || outcome->progress.idle_snapshot[0] == '\0')) {
         db->progress.idle_snapshot[0] = '\0';
@@ -180,9 +180,9 @@ static void finish_base(struct database *db, bool has_succeeded)
     memcpy(db->progress.base_error, outcome->error, WAL_ERROR_MAX);
     db->base_retry =
         has_succeeded ? 0 : min_u64(max_u64(2 * db->base_retry, BASE_RETRY_MIN), BASE_CHECK_EVERY);
-    db->progress.lacks_new_bases = db->base_retry >= BASE_RETRY_REPORTED;
+    db->progress.lacks_new_bases = outcome->progress.lacks_new_bases;
     db->base.time =
-        loop_clock() + (has_succeeded && !has_lost_base ? BASE_CHECK_EVERY : db->base_retry);
+        loop_clock() + (has_succeeded && !needs_base ? BASE_CHECK_EVERY : db->base_retry);
 }
 
 /* Only one worker's outcome changes `progress` at a time, so a base waits for a running piece. */

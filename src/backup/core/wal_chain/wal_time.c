@@ -3,8 +3,6 @@
 
 #include "text/text.h"
 
-#include <stdio.h>
-
 enum {
     TIME_TEXT_MAX = 64,
     DATE_LEN = 10,
@@ -46,7 +44,9 @@ static bool parse_age(struct bytes text, uint64_t *ret_ms)
  * offset without minutes or without a colon. */
 static bool parse_date_and_time(struct bytes text, clk_ms *ret_time_ms)
 {
-    char standard[2 * TIME_TEXT_MAX];
+    uint8_t space[2 * TIME_TEXT_MAX];
+    struct buf standard = {.data = space, .cap = sizeof(space), .max = sizeof(space)};
+    struct writer w = writer_of(&standard);
     const bool is_utc = strip_suffix(&text, "UTC") || strip_suffix(&text, "Z");
     if (text.len < MINUTES_END || text.len > TIME_TEXT_MAX ||
         (text.data[DATE_LEN] != ' ' && text.data[DATE_LEN] != 'T')) {
@@ -59,12 +59,15 @@ static bool parse_date_and_time(struct bytes text, clk_ms *ret_time_ms)
     struct bytes minutes = bytes_from(offset, hours.len);
     minutes = bytes_from(minutes, bytes_has_prefix(minutes, BYTES_LITERAL(":")) ? 1 : 0);
     time = text_trim(bytes_of(time.data, sign));
-    (void)snprintf(standard, sizeof(standard), "%.*sT%.*s%s%.*s%s%.*s", DATE_LEN,
-                   (const char *)text.data, BYTES_PRINT(time),
-                   time.len == MINUTES_END - DATE_LEN - 1 ? ":00" : "", BYTES_PRINT(hours),
-                   is_utc ? "Z" : (minutes.len > 0 ? ":" : ":00"), BYTES_PRINT(minutes));
-    return is_utc != (offset.len > 0) &&
-           text_parse_utc(bytes_of_str(standard), ret_time_ms) == ERR_OK;
+    write_raw(&w, bytes_of(text.data, DATE_LEN));
+    write_u8(&w, 'T');
+    write_raw(&w, time);
+    write_raw(&w, bytes_of_str(time.len == MINUTES_END - DATE_LEN - 1 ? ":00" : ""));
+    write_raw(&w, hours);
+    write_raw(&w, bytes_of_str(is_utc ? "Z" : (minutes.len > 0 ? ":" : ":00")));
+    write_raw(&w, minutes);
+    return is_utc != (offset.len > 0) && w.err == ERR_OK &&
+           text_parse_utc(buf_bytes(&standard), ret_time_ms) == ERR_OK;
 }
 
 bool wal_time_parse(struct bytes text, clk_ms now_ms, clk_ms *ret_time_ms)

@@ -29,7 +29,7 @@ enum fleet_backup_result_kind {
 struct fleet_backup_result {
     clk_ms time_ms;         /* wall clock time; 0 if there is no result */
     uint32_t node;          /* the node that stores the backup; 0 for an off-site repository */
-    bool is_consistent;     /* false for an archive whose base backups keep failing */
+    bool is_consistent;     /* false for an archive without a recent base backup */
     bool is_short_of_space; /* older backups were deleted early to make space */
     struct bytes backup;    /* the backup's ID, or the archive's current chain */
     struct bytes result;    /* of a verification: "passed", "failed" or "not_verified" */

@@ -52,6 +52,15 @@ static bool is_postgres(const struct database_entry *entry)
     return entry->program == &PROGRAMS[0];
 }
 
+static size_t count_leading(const char *text, const char *characters)
+{
+    size_t len = 0;
+    while (text[len] != '\0' && strchr(characters, text[len]) != NULL) {
+        len++;
+    }
+    return len;
+}
+
 static enum err read_program_and_version(struct database_entry *entry, struct err_note *note)
 {
     const struct bytes text = entry->database->text;
@@ -64,7 +73,7 @@ static enum err read_program_and_version(struct database_entry *entry, struct er
     if (entry->program == NULL || colon == text.len ||
         bytes_to_cstr(bytes_from(text, colon + 1), entry->version, VERSION_MAX + 1) != ERR_OK ||
         !text_is_digit((uint8_t)entry->version[0]) ||
-        strspn(entry->version, VERSION_CHARACTERS) != text.len - colon - 1) {
+        count_leading(entry->version, VERSION_CHARACTERS) != text.len - colon - 1) {
         return doc_reject_key(entry->database->name, note,
                               "expected postgres, mysql, mariadb or redis with a version, as in "
                               "\"postgres:17\"");
@@ -74,7 +83,7 @@ static enum err read_program_and_version(struct database_entry *entry, struct er
 
 static enum err check_postgres_version(const struct database_entry *entry, struct err_note *note)
 {
-    const size_t digits = strspn(entry->version, "0123456789");
+    const size_t digits = count_leading(entry->version, "0123456789");
     uint64_t major = 0;
     if (text_parse_u64(bytes_of(entry->version, digits), &major) != ERR_OK ||
         major < POSTGRES_OLDEST) {
