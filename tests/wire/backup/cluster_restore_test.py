@@ -34,6 +34,8 @@ def a_restore_refuses_a_machine_with_user_data() -> None:
     site.deploy("cache", listen="none", run="exec sleep 9999", volumes=["cache"], backup={"skip": True})
     site.flotilla("exec", "notes", "--", "sh", "-c", "echo saved >$VOLUME_NOTES/file")
     site.operator.sh("cp .config/flotilla/backup-*.key backup.key")
+    # Otherwise, the first scheduled backup could run after the manual one, and store a second wrecked dump.
+    wait_until("the schedule has taken its first backup", lambda: site.json("offsite", "status")["succeeded"], 120, 0.2)
     expect(site.flotilla("backups", "now"), "is complete")
     site.flotilla("exec", "notes", "--", "sh", "-c", "cd $VOLUME_NOTES; echo wrecked >file")
     site.flotilla("backups", "now")
