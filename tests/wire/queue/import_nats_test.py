@@ -96,8 +96,9 @@ def relay(edit: Callable[[str, dict], None], denied: tuple[str, ...] = ()) -> It
 
 
 def hide(response: dict, key: str, name: str) -> None:
+    """Adds a null too, which is how nats-server lists a consumer that is being deleted."""
     if "total" in response and any(isinstance(one, dict) for one in response.get(key) or ()):
-        response[key] = [one for one in response[key] if one.get("name", one["config"].get("name")) != name]
+        response[key] = [*(one for one in response[key] if one and one.get("name", one["config"].get("name")) != name), None]
         response["total"] = len(response[key])
 
 

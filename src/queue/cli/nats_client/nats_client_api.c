@@ -170,6 +170,12 @@ static enum err fetch_all_list_pages(struct nats_client *c, const char *stream, 
         json_decref(all);
         return err;
     }
+    /* nats-server lists a consumer that is being deleted as null. */
+    for (size_t i = json_array_size(all); i-- > 0;) {
+        if (!json_is_object(json_array_get(all, i))) {
+            (void)json_array_remove(all, i);
+        }
+    }
     *ret_all = all;
     return ERR_OK;
 }
