@@ -28,10 +28,12 @@ def the_old_machine_must_be_off_and_stops_its_instance_when_it_returns() -> None
         if not any(volume["name"] == "uploads" and volume["node"] == "n3" for volume in first.api("/v1/fleet/volumes")["volumes"]):
             first.flotilla("volume move uploads n3")
         first.flotilla(f"offsite backup {KEY}")
+        first.flotilla(f"backups restore rows --key {KEY}")
         run("ip", "link", "set", "v3", "nomaster")
         wait_until("the volume is unreachable", lambda: "node_unreachable" in json.dumps(first.api("/v1/fleet/volumes")), 120, 0.2)
         expect(first.flotilla(f"backups restore --lost --backup {before_web} --key {KEY} --old-machine-is-off", 1), "lacks the lost volume uploads")
-        expect(first.flotilla(f"backups restore rows --key {KEY} --yes", 1), "may still be running on n3", "--old-machine-is-off")
+        expect(first.flotilla(f"backups restore rows --key {KEY} --yes", 1), "may still be running on n3", "--old-machine-is-off",
+               "the data of volume rows was replaced")
         expect(first.flotilla(f"backups restore rows --key {KEY} --old-machine-is-off"), "volume files: restored")
         expect(first.flotilla("exec db -- sh -c 'cat $VOLUME_ROWS/rows'"), "saved")
         check("7777" in third.sh("ps ax"), "the partition did not hide the removal")

@@ -69,7 +69,8 @@ static int choose_parts_for_time(struct restore_plan *plan, json_t *names)
 }
 
 /* An archive that cannot be read must not make a much older dump pass for the newest data. The
- * archive may reach further than its record says, and may be that of a removed namesake. */
+ * archive may reach further than its record says. It may also belong to a removed volume of the
+ * same name, so it counts only if it is newer than this volume. */
 static int choose_last_commits(struct restore_plan *plan, const json_t *volume)
 {
     const json_t *backup = json_object_get(volume, "backup");

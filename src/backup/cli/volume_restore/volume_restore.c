@@ -170,6 +170,21 @@ static int check_backup_after_removal(const struct restore_plan *plan, const cha
                        earlier != NULL ? earlier : "with an ID from flotilla backups list");
 }
 
+/* A machine can be lost before the data of its last restore, load or undo has been copied. */
+static void warn_of_replaced_data(const struct restore_plan *plan, const char *name,
+                                  const json_t *part)
+{
+    const json_t *kept = cli_volume_find_kept(plan->volumes, name);
+    if (part != NULL && json_object_get(part, "load") == NULL &&
+        restore_is_lost(cli_volume_find(plan->volumes, name)) &&
+        cli_fleet_time_field(part, "time") < cli_fleet_time_field(kept, "made")) {
+        (void)client_fail(plan->o->client, CLIENT_OK,
+                          "warning: the data of volume %s was replaced at %s, and this copy has "
+                          "the data from before that. Repeat that restore or load afterwards",
+                          name, offsite_format_age(plan->o, client_text(kept, "made")));
+    }
+}
+
 /* Prints the age of the data, and fails if a dump has no service to load it. */
 static int describe_targets(const struct restore_plan *plan, bool is_offsite_command)
 {
@@ -187,6 +202,7 @@ static int describe_targets(const struct restore_plan *plan, bool is_offsite_com
                           plan->o->options->as == NULL ? " Later changes are lost." : "");
             CLIENT_TRY(check_backup_after_removal(plan, name, part, is_offsite_command));
         }
+        warn_of_replaced_data(plan, name, part);
     }
     JSON_IN_FOREACH (volume, json_object_get(plan->volumes, CLI_ANONYMOUS_VOLUMES)) {
         if (json_object_get(plan->lost, client_text(volume, "node")) != NULL &&

@@ -29,7 +29,7 @@ const json_t *wal_archive_service_of(const json_t *volume);
 int wal_archive_find_part(struct offsite_command_context *o, const json_t *volume, clk_ms time_ms,
                           json_t **ret_part);
 /* For the restore of a cluster. Returns the volume's last archived commits if they are newer than
- * its annotated part `stored`, and otherwise NULL. */
+ * `stored`, which is the volume's part of the chosen backup, and otherwise NULL. */
 json_t *wal_archive_find_newer_part(struct offsite_command_context *o, const json_t *volume,
                                     const json_t *stored);
 
