@@ -263,6 +263,20 @@ def services_with_the_same_prepare_get_the_same_output() -> None:
     check(["loner" in line for line in done.stderr.splitlines() if 'output of "prepare"' in line] == [True], done.stderr)
 
 
+def two_deployments_from_one_directory_build_one_after_the_other() -> None:
+    build = "rm -rf dist && mkdir dist && touch dist/started && until test -e ../finish; do sleep 0.1; done"
+    directory = project({"app/flotilla.yaml": {"name": "twice", "dir": ".", "run": "true", "job": {}, "prepare": build}})
+    log = directory / "second.log"
+    with log.open("w") as errors, subprocess.Popen(command(directory / "app"), stdout=subprocess.DEVNULL) as first:
+        try:
+            wait_until("the first build runs", (directory / "app/dist/started").exists)
+            second = subprocess.Popen(command(directory / "app"), stdout=subprocess.DEVNULL, stderr=errors)
+            wait_until("the second deployment waits", lambda: "waiting for another deployment's build" in log.read_text())
+        finally:
+            (directory / "finish").touch()
+    check((first.wait(), second.wait()) == (0, 0), log.read_text())
+
+
 def gitignore_follows_git_but_not_a_repository_that_ignores_the_project() -> str | None:
     if shutil.which("git") is None:
         return "git is not installed"
@@ -327,7 +341,8 @@ CASES = [a_secret_is_generated_once, services_start_in_order_and_a_failure_stops
          an_unchanged_service_is_awaited_until_it_is_ready, only_a_container_takes_dotted_names_from_an_env_file,
          a_release_shows_its_image_and_hides_its_build_arguments, a_change_uploads_little_and_gives_one_newer_time_on_all_nodes,
          gitignore_keeps_secrets_out_and_include_brings_build_output_in, private_paths_get_404_from_the_first_canary_on,
-         gitignore_follows_git_but_not_a_repository_that_ignores_the_project, services_with_the_same_prepare_get_the_same_output]
+         gitignore_follows_git_but_not_a_repository_that_ignores_the_project, services_with_the_same_prepare_get_the_same_output,
+         two_deployments_from_one_directory_build_one_after_the_other]
 
 if __name__ == "__main__":
     fleet = Fleet(sys.argv[1], 3, lambda number: {"secret_file": fleet.root / "secret"})

@@ -16,6 +16,7 @@
 #include "url_check/url_check.h"
 
 #include <stdio.h>
+#include <unistd.h>
 
 static int check_node_supports_service_keys(const struct deploy_service_definition *s)
 {
@@ -267,6 +268,29 @@ static int upload_service_image_and_files(const struct deploy_command *d,
                                                         : CLIENT_OK;
 }
 
+static int build_and_upload(struct deploy_command *d)
+{
+    char dir[PATH_MAX];
+    bool builds = false;
+    int code = CLIENT_OK;
+    for (const struct deploy_service_definition *s = d->services; s < d->services + d->count; s++) {
+        builds = builds || (s->is_chosen && s->manifest.prepare.count > 0 && s->source == NULL);
+    }
+    const int lock = builds && cli_deploy_resolve_path(d, BYTES_LITERAL("."), dir)
+                         ? upload_prepare_lock(&d->work->client, dir)
+                         : -1;
+    for (size_t i = 0; i < d->count && code == CLIENT_OK; i++) {
+        if (d->services[i].is_chosen) {
+            code = run_prepare_commands(d, &d->services[i]);
+            code = code == CLIENT_OK ? upload_service_image_and_files(d, &d->services[i]) : code;
+        }
+    }
+    if (lock >= 0) {
+        (void)close(lock);
+    }
+    return code;
+}
+
 static int review_databases(const struct deploy_command *d)
 {
     const struct manifest *all[DOC_SERVICES_MAX];
@@ -304,12 +328,7 @@ static int deploy_services(struct deploy_command *d)
         }
     }
     CLIENT_TRY(code);
-    for (size_t i = 0; i < d->count; i++) {
-        if (d->services[i].is_chosen) {
-            CLIENT_TRY(run_prepare_commands(d, &d->services[i]));
-            CLIENT_TRY(upload_service_image_and_files(d, &d->services[i]));
-        }
-    }
+    CLIENT_TRY(build_and_upload(d));
     CLIENT_TRY(cli_deploy_prepare_volumes(d));
     if (fleet_options(d->work)->dry_run) {
         return cli_deploy_submit(d);

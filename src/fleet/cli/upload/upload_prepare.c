@@ -4,14 +4,29 @@
 #include "image_config/image_config.h"
 #include "process/program.h"
 
+#include <errno.h>
+#include <fcntl.h>
 #include <limits.h>
 #include <stdio.h>
 #include <stdlib.h>
+#include <sys/file.h>
 #include <unistd.h>
 
 enum {
     EXIT_NOT_FOUND = 127
 };
+
+int upload_prepare_lock(const struct client *client, const char *dir)
+{
+    /* A deployment that a command of `prepare` has started would wait for its own parent. */
+    const bool is_nested = getenv("FLOTILLA_RUNTIMES") != NULL;
+    const int fd = is_nested ? -1 : open(dir, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+    if (fd >= 0 && flock(fd, LOCK_EX | LOCK_NB) != 0 && errno == EWOULDBLOCK) {
+        (void)client_fail(client, CLIENT_OK, "waiting for another deployment's build in %s", dir);
+        (void)TEMP_FAILURE_RETRY(flock(fd, LOCK_EX));
+    }
+    return fd;
+}
 
 int upload_prepare_run(const struct client *client, struct bytes command, const char *dir,
                        const char *architectures, const char *runtimes)
