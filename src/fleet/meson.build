@@ -51,6 +51,7 @@ modules = [
   'serve/fleet_gateway',
   'cli/checkout',
   'cli/database_review',
+  'cli/database_upgrade',
   'cli/fleet_cli',
   'cli/image',
   'cli/tunnel_client',

@@ -53,16 +53,20 @@ restore() {
     await_server
     rm -f /dev/shm/restored /dev/shm/settings
     PGOPTIONS="$PGOPTIONS -c timescaledb.restoring=on"
-    awk -v setting="$SETTING" -v own="ALTER ROLE $PGUSER WITH " '
+    awk -v setting="$SETTING" -v own="ALTER ROLE $PGUSER WITH " -v version="$(sql -c 'SHOW server_version_num')" '
         BEGIN { print "CREATE TEMP TABLE kept AS SELECT oid, rolpassword FROM pg_authid;" }
         copying { copying = $0 != "\\."; rows += copying; print; next }
         /^COPY .* FROM stdin;$/ { copying = 1 }
+        # pg_dump writes this line since version 17, and older servers reject it.
+        /^SET transaction_timeout = 0;$/ && previous ~ /^SET idle_in_transaction/ { next }
+        { previous = $0 }
         /^REFRESH MATERIALIZED VIEW / { print "RESET search_path;" }
         !connected && index($0, setting) == 1 {
             print substr($0, length(setting) + 1) >"/dev/shm/settings"
         }
         !connected && (/^DROP ROLE / || index($0, own) == 1) { next }
         !connected && /^GRANT / { sub(/ GRANTED BY [^;]*;$/, ";") }
+        !connected && /^GRANT / && version < 160000 { sub(/( WITH|,) INHERIT TRUE;$/, ";") }
         !connected && /^CREATE ROLE / {
             $0 = "DO $do$BEGIN " $0 " EXCEPTION WHEN duplicate_object THEN END$do$;"
         }
@@ -170,6 +174,125 @@ load() {
     sql -c ANALYZE
     [ -n "${GROUP:-}" ] || sql -c 'ALTER ROLE flotilla_superuser RENAME TO postgres'
     [ -n "${GROUP:-}" ] || sql -U postgres -c 'ALTER ROLE app NOSUPERUSER'
+}
+
+# ---- another major version -----------------------------------------------------------------------
+# The running server writes a dump, and the start script of the next release loads it. The dump exists
+# only while no client can connect. Base backups leave out a directory with this prefix.
+
+UPGRADE=${PGDATA:-}/pgsql_tmp.upgrade
+REJECTION='host all all all reject # upgrade'
+
+own_rules() { grep -vxF "$REJECTION" "$PGDATA/pg_hba.conf"; }
+
+# Replaces pg_hba.conf with the output of the command, and waits until new connections follow it.
+set_rules() {
+    "$@" >"$PGDATA/pg_hba.new"
+    sync -f "$PGDATA"
+    mv "$PGDATA/pg_hba.new" "$PGDATA/pg_hba.conf"
+    sync -f "$PGDATA"
+    before=$(sql -c 'SELECT now() FROM pg_reload_conf()')
+    until [ "$(sql -c "SELECT pg_conf_load_time() >= '$before'")" = t ]; do sleep 0.1; done
+}
+
+rejecting_rules() { echo "$REJECTION"; own_rules; }
+
+# The first pause is for clients that were logging in under the earlier rules.
+shut_out_clients() {
+    set_rules rejecting_rules
+    until sleep 1 && [ "$(sql -c 'SELECT count(pg_terminate_backend(pid)) FROM pg_stat_activity
+        WHERE client_addr IS NOT NULL')" = 0 ]; do :; done
+}
+
+# The server runs this when prepare_upgrade has ended. If the server is shutting down, its successor
+# decides instead.
+cancel_upgrade() {
+    until pg_isready --quiet; do sleep 0.2; done
+    rm -rf "$UPGRADE"
+    set_rules own_rules
+}
+
+# Arguments: the major version of the next release, and the text of this script. Writes a line when
+# the dump is complete, and then waits to be killed. All its children are killed with it, so the
+# process that waits for its lock is a child of the server.
+prepare_upgrade() {
+    [ "$1" != "${PG_MAJOR:-unknown}" ] || return 0
+    [ -e /dev/shm/has-login ] || fail 'First deploy the key "database" with the running version.'
+    [ "$(sql -c 'SHOW hba_file')" = "$PGDATA/pg_hba.conf" ] ||
+        fail "The setting hba_file prevents the upgrade from shutting out clients. Remove it first."
+    exec 9>/dev/shm/upgrade.lock
+    flock -n 9 || fail "Another upgrade of this database is in progress."
+    printf '%s\n' "$2" >/dev/shm/upgrade.sh
+    sql -c "COPY (SELECT WHERE false) TO PROGRAM
+        'flock /dev/shm/upgrade.lock sh /dev/shm/upgrade.sh cancel_upgrade </dev/null >/dev/null &'"
+    echo "The database accepts no clients until its new version has loaded this dump." >&2
+    rm -rf "$UPGRADE"
+    shut_out_clients
+    [ "$(sql -c 'SELECT count(*) FROM pg_prepared_xacts')" = 0 ] ||
+        fail "A dump would lack the prepared transactions. Commit them or roll them back first."
+    mkdir "$UPGRADE"
+    cp /dev/shm/upgrade.sh "$UPGRADE/recipe"
+    echo "${PG_MAJOR:-$(postgres --version)}" >"$UPGRADE/from"
+    (dump) >"$UPGRADE/dump.new"
+    sync -f "$UPGRADE"
+    mv "$UPGRADE/dump.new" "$UPGRADE/dump"
+    echo
+    while sleep 3600; do :; done
+}
+
+# Runs the operation $1 on a temporary server with the remaining arguments. Its port keeps probes and
+# backups away.
+with_temporary_server() {
+    operation=$1
+    shift
+    export PGPORT=5433
+    postgres "$@" -h '' -p $PGPORT -c fsync=off -c archive_mode=off -c logging_collector=off \
+        -c synchronous_standby_names= </dev/null &
+    server=$!
+    trap 'kill -INT $server; wait $server' EXIT
+    until pg_isready --quiet; do
+        kill -0 $server
+        sleep 0.2
+    done
+    "$operation"
+}
+
+analyze_and_verify() {
+    for oid in $(sql -c 'SELECT oid FROM pg_database WHERE datallowconn'); do
+        PGDATABASE=$(sql -c "SELECT datname FROM pg_database WHERE oid = $oid") sql -c ANALYZE ||
+            echo "warning: ANALYZE has failed in the database with the OID $oid" >&2
+    done
+    PGOPTIONS="$PGOPTIONS -c search_path=pg_catalog"
+    verify
+}
+
+# Loads the dump into the empty $PGDATA.new, and swaps the directories. The second server shows that
+# the restored settings work. After a failure, further starts of the release fail at once.
+finish_upgrade() {
+    echo "Loading the dump of PostgreSQL $(cat "$UPGRADE/from")"
+    own_rules >"$PGDATA.new/pg_hba.conf"
+    cp "$PGDATA/pg_ident.conf" "$PGDATA.new"
+    for step in restore analyze_and_verify; do
+        PGDATA=$PGDATA.new sh "$0" with_temporary_server $step "$@" <"$UPGRADE/dump" >>"$UPGRADE/log" 2>&1 && continue
+        rm -rf "$UPGRADE/dump" "$PGDATA.new"
+        { grep -v ' LOG: ' "$UPGRADE/log" | tail -n 8; echo "The dump does not load, so the data is unchanged."; } |
+            tee "$UPGRADE/failure" >&2
+        exit 1
+    done
+    grep '^warning: ' "$UPGRADE/log" >&2 || true
+    rm -rf "$PGDATA.replaced"
+    touch "$PGDATA"
+    sync -f "$PGDATA.new"
+    mv -T "$PGDATA" "$PGDATA.replaced"
+    mv -T "$PGDATA.new" "$PGDATA"
+    sync -f "$PGDATA"
+    rm -rf "$PGDATA.replaced/${UPGRADE##*/}"
+}
+
+# The files of the previous version stay for a week, and until a backup has the new ones.
+dump_and_expire() {
+    (dump)
+    [ -z "$(find "${PGDATA:-}.replaced" -maxdepth 0 -mtime +7 2>/dev/null)" ] || rm -rf "$PGDATA.replaced"
 }
 
 # ---- the archive of the write-ahead log ------------------------------------------------------------
@@ -351,7 +474,8 @@ replay() {
 }
 
 case $1 in
-dump | restore | load) "$@" ;;
+dump) dump_and_expire ;;
+restore | load | prepare_upgrade | cancel_upgrade | finish_upgrade | with_temporary_server) "$@" ;;
 verify | read_log | base_backup | log_position | unpack_base | replay)
     PGOPTIONS="$PGOPTIONS -c search_path=pg_catalog" # the application may have functions in "public"
     "$@"

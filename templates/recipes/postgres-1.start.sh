@@ -6,13 +6,10 @@ umask 077
 
 fail() { echo "$*" >&2; exit 1; }
 
-# The rename makes the initialization atomic. The superuser has no password, so it can log in only
+# Creates an empty database in $PGDATA.new. The superuser has no password, so it can log in only
 # within the container.
-initialize() {
+create_new() {
     rm -rf "$PGDATA.new"
-    other=$(find "${PGDATA%/*}" -maxdepth 3 -name PG_VERSION 2>/dev/null | head -n 1)
-    [ -z "$other" ] ||
-        fail "The volume has a database that this recipe has not created. Add a new database, and load a dump into it."
     eval "initdb --username postgres --encoding UTF8 --data-checksums --auth-local trust \
         --auth-host scram-sha-256 ${POSTGRES_INITDB_ARGS:-} \"\$PGDATA.new\""
     echo 'host all all all scram-sha-256' >>"$PGDATA.new/pg_hba.conf"
@@ -28,8 +25,34 @@ DO $$DECLARE wanted name; BEGIN \
     END LOOP; \
 END$$
 SQL
+}
+
+# The rename makes the initialization atomic.
+initialize() {
+    other=$(find "${PGDATA%/*}" -maxdepth 3 -name PG_VERSION 2>/dev/null | head -n 1)
+    [ -z "$other" ] ||
+        fail "The volume has a database that this recipe has not created. Add a new database, and load a dump into it."
+    create_new
     sync -f "$PGDATA.new"
     mv -T "$PGDATA.new" "$PGDATA"
+}
+
+# The operation prepare_upgrade has left a dump and the script that loads it. A server of the same
+# version drops both before it admits clients, whose writes the dump would lack.
+continue_upgrade() {
+    upgrade=$PGDATA/pgsql_tmp.upgrade
+    if [ -e "$upgrade/from" ] && [ "$(cat "$upgrade/from")" != "${PG_MAJOR:-$(postgres --version)}" ]; then
+        [ -e "$upgrade/dump" ] ||
+            fail "$(cat "$upgrade/failure" 2>/dev/null || echo "The previous version has left no dump.")"
+        create_new
+        sh "$upgrade/recipe" finish_upgrade "$@"
+    fi
+    rm -rf "$upgrade" "$PGDATA.new"
+    if grep -qs '# upgrade$' "$PGDATA/pg_hba.conf"; then
+        grep -v '# upgrade$' "$PGDATA/pg_hba.conf" >"$PGDATA/pg_hba.new"
+        sync -f "$PGDATA"
+        mv "$PGDATA/pg_hba.new" "$PGDATA/pg_hba.conf"
+    fi
 }
 
 sql() {
@@ -46,7 +69,9 @@ ALTER ROLE app PASSWORD :'password';
 SQL
 }
 
-[ -e "$PGDATA/PG_VERSION" ] || initialize
 rm -f /dev/shm/has-login
+[ -e "$PGDATA" ] || [ ! -e "$PGDATA.replaced" ] || mv -T "$PGDATA.replaced" "$PGDATA" # see finish_upgrade
+continue_upgrade "$@"
+[ -e "$PGDATA/PG_VERSION" ] || initialize
 set_login && touch /dev/shm/has-login || kill -INT $$ &
 exec postgres -h '*' "$@"

@@ -96,7 +96,7 @@ def server_layer(program: str) -> images.Layer:
         home = postgres_home()
         programs = ("postgres", "initdb", "pg_ctl", "pg_isready", "psql", "pg_dump", "pg_dumpall", "pg_restore", "pg_basebackup",
                     "pg_controldata", "pg_waldump")
-        layer = base_layer("postgres", "postgres", '"$PGDATA"', POSTGRES)
+        layer = base_layer("postgres", "postgres", '"$PGDATA"', POSTGRES).copy("/usr/bin/flock")
         layer.copy(*(home / "bin" / name for name in programs), *(home / "lib" / f"{name}.so" for name in ("plpgsql", "dict_snowball", "citext")),
                    f"/usr/share/postgresql/{home.name}", "/usr/share/zoneinfo/UTC", skip=["man"])
         layer.directory("/var/lib/postgresql", 0o1777, uid=999, gid=999).directory("/var/lib/postgresql/data", 0o1777, uid=999, gid=999)

@@ -11,6 +11,7 @@ sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / "lib"))
 import crashes  # noqa: E402
 import database_images  # noqa: E402
 import database_site  # noqa: E402
+import images  # noqa: E402
 import machines  # noqa: E402
 import rig  # noqa: E402
 from database_site import DatabaseSite, deployed  # noqa: E402
@@ -124,6 +125,52 @@ def postgres_loads_the_dump_of_another_server_or_keeps_its_data() -> None:
         check(site.sql("TABLE notes") == "5", "the undo has not brought back the previous data")
 
 
+def postgres_moves_to_another_major_version_or_keeps_serving() -> None:
+    """The second image only claims another version, and lacks an extension."""
+    with deployed(PROGRAM, "postgres") as site:
+        def is_open() -> bool:
+            return "" == site.shell("web", 'psql -XAtqc "" "$DATABASE_URL" 2>&1 || true')
+
+        def data_directory() -> str:
+            return site.shell("db", "stat -c %i $PGDATA")
+
+        site.sql("CREATE EXTENSION citext; CREATE TABLE orders AS SELECT 7 AS n")
+        site.shell("db", "psql -U postgres", "ALTER SYSTEM SET work_mem = '9MB'")
+        first_file, first_directory = site.file.read_text(), data_directory()
+        lacking = images.Layer().whiteout(f"{database_images.postgres_home()}/lib/citext.so")
+        newer = database_images.write(site.fleet.root / "images", "postgres", "99", [lacking])
+        site.file.write_text(re.sub("image: .*", f"image: {newer.reference}", first_file))
+        check("run flotilla deploy --upgrade-database" in site.run("deploy", code=1), "the error has no next step")
+
+        # A lock keeps the dump from ending, and then the command is killed.
+        with subprocess.Popen(site.command("exec", "db", "--", "psql", "-U", "postgres", "app"), stdin=subprocess.PIPE, text=True,
+                              env=crashes.environment()) as holder:
+            print("BEGIN; LOCK orders;", file=holder.stdin, flush=True)
+            rig.wait_until("the table is locked", lambda: site.sql("SELECT count(*) FROM pg_locks WHERE relation = 'orders'::regclass") == "1", 60, 0.2)
+            with subprocess.Popen(site.command("deploy", "--upgrade-database"), env=crashes.environment()) as upgrade:
+                try:
+                    rig.wait_until("clients are shut out", lambda: not is_open(), 60, 0.2)
+                    check("in progress" in site.run("deploy", "--upgrade-database", code=1), "two upgrades run at once")
+                finally:
+                    upgrade.kill()
+        rig.wait_until("the interrupted upgrade admits clients again", is_open, 60, 0.2)
+
+        output = site.run("deploy", "--upgrade-database", code=1)
+        check("The dump does not load" in output and "citext" in output, output)
+        rig.wait_until("the failed upgrade admits clients again", is_open, 120, 0.2)
+        site.sql("DROP EXTENSION citext; INSERT INTO orders VALUES (8)")
+        check(data_directory() == first_directory, "the data was replaced")
+
+        site.run("deploy", "--upgrade-database")
+        check(site.sql("INSERT INTO orders VALUES (9); SELECT sum(n) FROM orders; SHOW work_mem; SHOW is_superuser") == "24\n9MB\noff", "the data differs")
+        check(data_directory() != first_directory == site.shell("db", "stat -c %i $PGDATA.replaced"), "the old files are not kept")
+        check("accepts no clients" not in site.run("deploy", "--upgrade-database"), "the same version is dumped")
+
+        site.file.write_text(first_file)
+        site.run("deploy", "--upgrade-database")
+        check(site.sql("SELECT sum(n) FROM orders") == "24", "the way back has lost rows")
+
+
 def mariadb_takes_any_password_and_loads_dumps() -> None:
     with deployed(PROGRAM, "mariadb") as site:
         def sql(text: str) -> str:
@@ -169,5 +216,6 @@ if __name__ == "__main__":
                                  a_hand_written_postgres_is_not_replaced_by_an_empty_one,
                                  postgres_is_dumped_without_free_connections_and_keeps_its_settings,
                                  modernize_keeps_the_data_and_the_backups_of_a_pasted_postgres,
-                                 postgres_loads_the_dump_of_another_server_or_keeps_its_data, mariadb_takes_any_password_and_loads_dumps,
+                                 postgres_loads_the_dump_of_another_server_or_keeps_its_data,
+                                 postgres_moves_to_another_major_version_or_keeps_serving, mariadb_takes_any_password_and_loads_dumps,
                                  redis_takes_any_password_and_is_restored]))

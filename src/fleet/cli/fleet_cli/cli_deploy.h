@@ -36,6 +36,7 @@ struct deploy_service_definition {
     bool is_referred_to;            /* a release that was posted earlier has `name` in it */
     bool opens_port;                /* publishes a port that its last release did not */
     char query[CLI_FLEET_PATH_MAX]; /* "&artifact=HASH" once `dir` is uploaded */
+    char major_version[16]; /* of the database in the fetched image; empty if it is unknown */
     /* The services that the file no longer has, and that write to a volume which this one takes
      * over. Maps their names to true if they are removed first, and to false if they are only
      * stopped. May be NULL. */

@@ -3,6 +3,7 @@
 #include "client/client_origin.h"
 #include "fleet_cli/cli_deploy.h"
 #include "image/image.h"
+#include "image_config/image_database.h"
 #include "level/level.h"
 #include "runtimes/runtimes.h"
 #include "text/text.h"
@@ -195,6 +196,8 @@ static int upload_and_pin_image(struct deploy_service_definition *s,
     (void)json_object_del(s->json, "image_digest");
     CLIENT_TRY(record_image_details(s, image->digest));
     cli_deploy_resolve_order(s, &image->config);
+    (void)snprintf(s->major_version, sizeof(s->major_version), "%.*s",
+                   BYTES_PRINT(image_identify_database(&image->config).major_version));
     json_t *blobs = json_array();
     for (size_t i = 0; i < image->blobs.count; i++) {
         check_allocated(json_array_append_new(blobs, json_string(image->blobs.digests[i])) == 0);

@@ -5,9 +5,11 @@
  *   volumes -> submit a deployment, or create the releases -> follow the rollouts */
 #include "cli_common/cli_project.h"
 #include "database_review/database_review.h"
+#include "database_upgrade/database_upgrade.h"
 #include "fleet_cli/cli_deploy.h"
 #include "gateway_cli/gateway_cli.h"
 #include "level/level.h"
+#include "manifest/manifest_database.h"
 #include "manifest/manifest_project.h"
 #include "manifest/manifest_show.h"
 #include "upload/upload.h"
@@ -305,6 +307,42 @@ static int review_databases(const struct deploy_command *d)
     return CLIENT_OK;
 }
 
+static int begin_database_upgrade(const struct deploy_service_definition *s, pid_t *ret_child)
+{
+    json_t *services = NULL;
+    int code = CLIENT_OK;
+    if (!s->is_chosen || !s->options.upgrade_database ||
+        !manifest_is_single_postgres(&s->manifest)) {
+        return CLIENT_OK;
+    }
+    if (s->options.detach) {
+        return cli_usage(s->work.call,
+                         "--upgrade-database cannot be combined with --detach for PostgreSQL");
+    }
+    CLIENT_TRY(cli_fleet_get(&s->work.client, CLI_FLEET_SERVICES "?instances", &services));
+    JSON_IN_FOREACH (service, json_object_get(services, "services")) {
+        if (cli_fleet_field_is(service, "name", s->name)) {
+            code = database_upgrade_begin(&s->work.client, service, s->major_version, ret_child);
+        }
+    }
+    json_decref(services);
+    return code;
+}
+
+static int release_with_database_upgrades(struct deploy_command *d)
+{
+    pid_t children[DOC_SERVICES_MAX] = {0};
+    int code = CLIENT_OK;
+    for (size_t i = 0; i < d->count && code == CLIENT_OK; i++) {
+        code = begin_database_upgrade(&d->services[i], &children[i]);
+    }
+    code = code == CLIENT_OK ? cli_deploy_release(d) : code;
+    for (size_t i = 0; i < d->count; i++) {
+        database_upgrade_end(children[i]);
+    }
+    return code;
+}
+
 static int deploy_services(struct deploy_command *d)
 {
     CLIENT_TRY(review_databases(d));
@@ -333,7 +371,7 @@ static int deploy_services(struct deploy_command *d)
     if (fleet_options(d->work)->dry_run) {
         return cli_deploy_submit(d);
     }
-    CLIENT_TRY(cli_deploy_release(d));
+    CLIENT_TRY(release_with_database_upgrades(d));
     return cli_deploy_handle_orphans(d);
 }
 

@@ -155,6 +155,12 @@ static bool dumps_server(const struct manifest *m, uint32_t index)
            memmem(m->backup.dump.data, m->backup.dump.len, "sqlite", strlen("sqlite")) == NULL;
 }
 
+bool manifest_is_single_postgres(const struct manifest *m)
+{
+    return bytes_eq_str(m->backup.restore, MANIFEST_POSTGRES_RECIPE "restore") &&
+           m->place.replica_group.len == 0;
+}
+
 bool manifest_archives_wal(const struct manifest *m)
 {
     return bytes_eq_str(m->backup.dump, MANIFEST_POSTGRES_RECIPE "dump") && !m->backup.skip &&

@@ -14,6 +14,8 @@
 #define MANIFEST_RECIPE_COMMAND  "flotilla-recipe "
 #define MANIFEST_POSTGRES_RECIPE MANIFEST_RECIPE_COMMAND "postgres-1 "
 
+/* True for `database: postgres:VERSION` without `ha`. */
+bool manifest_is_single_postgres(const struct manifest *m);
 /* True if the cluster archives the write-ahead log of the service's first volume (ADR 0209). */
 bool manifest_archives_wal(const struct manifest *m);
 

@@ -13,6 +13,7 @@
 #include "file/file.h"
 #include "fleet/fleet_volume.h"
 #include "image_config/image_database.h"
+#include "manifest/manifest_database.h"
 #include "manifest/manifest_volume.h"
 
 /* A rollback is urgent, so after this time an image that this node lacks is not checked. */
@@ -68,6 +69,8 @@ static enum err find_change(struct table_txn *txn, struct bytes wanted_row, stru
                 artifact_name_parse(wanted.image_blobs.at[0].name, &change->configs[1]);
         }
     }
+    change->is_converted_by_recipe =
+        manifest_is_single_postgres(&running) && manifest_is_single_postgres(&wanted);
     TRY(bytes_to_cstr(volume, change->volume, sizeof(change->volume)));
     return bytes_to_cstr(wanted.name, change->service, sizeof(change->service));
 }
@@ -151,6 +154,12 @@ static void reject_or_proceed(struct api_look *job)
         self->proceed(self->context);
     } else if (job->err != ERR_CONFLICT) {
         web_refuse(job->ask.frontend, job->ask.http, job->err, NULL);
+    } else if (self->change.is_converted_by_recipe) {
+        web_refuse(job->ask.frontend, job->ask.http, job->err,
+                   "%s was not changed, because %s. To convert the data, put that version into "
+                   "the service file, and run flotilla deploy --upgrade-database. The database "
+                   "accepts no clients meanwhile",
+                   name, job->note.text);
     } else {
         web_refuse(job->ask.frontend, job->ask.http, job->err,
                    "%s was not changed, because %s. To migrate, stop the applications, run "

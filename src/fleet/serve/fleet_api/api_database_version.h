@@ -7,6 +7,7 @@
 
 struct api_database_change {
     bool has_new_image; /* if false, there is nothing to check, and the other fields are unset */
+    bool is_converted_by_recipe;     /* see database_upgrade.h */
     struct artifact_hash configs[2]; /* of the running image, and of the wanted one */
     char service[MANIFEST_NAME_MAX + 1];
     char volume[MANIFEST_NAME_MAX + 1];
