@@ -15,6 +15,7 @@ GB ?= 10
 MINUTES ?= 10
 SEED ?= 1
 ENABLE =
+WITHOUT =
 ASAN =
 MUTANT_MINUTES ?= 2
 ARCH =
@@ -240,7 +241,7 @@ soak: $(MESON_BUILD)
 	test -f $(SOAK_BUILD)/build.ninja || meson setup build-dev -Dprofile=dev
 	ninja -C $(SOAK_BUILD) flotilla tests/lib/wall_clock.so
 	python3 -B tests/soak/soak.py $(SOAK_BUILD)/flotilla $(SOAK_BUILD)/tests/lib/wall_clock.so --seed $(SEED) --minutes $(MINUTES) \
-		--steps '$(STEPS)' --enable '$(ENABLE)'
+		--steps '$(STEPS)' --enable '$(ENABLE)' --without '$(WITHOUT)'
 
 chaos-fleet: $(MESON_BUILD)
 	ninja -C build flotilla

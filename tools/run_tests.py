@@ -213,8 +213,9 @@ CASE_PATTERNS = (
 
 
 def reason_of(case, output):
-    """The beginning of what was said of a failed case: behind TAP's line, before cmocka's, or else by a sanitizer or a CHECK."""
-    for pattern in (rf"^not ok \d+(?: -)? {re.escape(case)}\n((?:#.*\n)+)", r"^\[  ERROR   \] --- (.*\n.*)", r"^(SUMMARY: .*|.*CHECK.*)"):
+    """The beginning of what was said of a failed case: behind TAP's line, before cmocka's, or else by a sanitizer, a CHECK or the soak test."""
+    for pattern in (rf"^not ok \d+(?: -)? {re.escape(case)}\n((?:#.*\n)+)", r"^\[  ERROR   \] --- (.*\n.*)", r"^(SUMMARY: .*|.*CHECK.*)",
+                    r"^The cause: (.*)"):
         if found := re.search(pattern, output, re.M):
             return " ".join(found.group(1).replace("# ", "").split())[:REASON_MAX]
     return ""

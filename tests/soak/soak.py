@@ -43,7 +43,7 @@ PROJECT_STEPS: dict[str, Callable[[Turn], None]] = {step.__name__: step for step
     steps_project.release, steps_project.broken_release, steps_project.roll_back, steps_project.roll_back_project, steps_project.scale,
     steps_project.restart_database, steps_project.new_secret, steps_project.change_database_password, steps_project.rename_service,
     steps_project.rename_database, steps_project.remove_service, steps_backup.restore, steps_backup.restore_to_time,
-    steps_backup.verify_backup)}
+    steps_backup.verify_backup, steps_project.upgrade_database)}
 CLUSTER_STEPS: dict[str, Callable[[Turn], None]] = {step.__name__: step for step in (
     steps_backup.back_up, steps_backup.copy_to_staging, steps_backup.add_offsite_backups, steps_cluster.preview, steps_cluster.drain,
     steps_cluster.upgrade, steps_cluster.rotate_cluster_secret, steps_cluster.replace_machine, steps_cluster.lose_machine, steps_cluster.weeks_pass)}
@@ -62,6 +62,7 @@ def parse_arguments() -> argparse.Namespace:
     parser.add_argument("--minutes", type=float, default=10, help="start no round after this time")
     parser.add_argument("--steps", type=items, default=[], help="run only the seed's steps with these numbers, or the steps with these names")
     parser.add_argument("--enable", type=items, default=[], help="turn on these rows of waiting.py")
+    parser.add_argument("--without", type=items, default=[], help="give the seed the steps that it had before these steps were added")
     args = parser.parse_args()
     names = [*PROJECT_STEPS, *CLUSTER_STEPS, *FAULTS]
     if not (all(step.isdigit() for step in args.steps) or set(args.steps) <= set(names)):
@@ -74,7 +75,8 @@ def parse_arguments() -> argparse.Namespace:
 def choose_rounds(args: argparse.Namespace) -> Iterator[list[Step]]:
     if args.steps and not args.steps[0].isdigit():
         return soak_schedule.named_rounds(args.seed, args.steps)
-    names = [[name for name in table if name not in WAITING or name in args.enable] for table in (PROJECT_STEPS, CLUSTER_STEPS, FAULTS)]
+    names = [[name for name in table if (name not in WAITING or name in args.enable) and name not in args.without]
+             for table in (PROJECT_STEPS, CLUSTER_STEPS, FAULTS)]
     rounds = soak_schedule.rounds(args.seed, *names)
     return soak_schedule.only_numbers(rounds, set(map(int, args.steps))) if args.steps else rounds
 
@@ -217,7 +219,9 @@ def report_failure(world: World, args: argparse.Namespace, started: list[Step]) 
     print(f"FAILED with seed {args.seed}. The logs are in {world.logs}. The steps were:")
     print("".join(f"  {step} ({step.environment}, machine {step.slot + 1}) {step.mishap}\n" for step in started), end="")
     replay = f"make soak SEED={args.seed} STEPS={','.join(args.steps or [str(step.number) for step in started])}"
-    print(f"Replay them, or fewer of them, with: {replay}{' ENABLE=' + ','.join(args.enable) if args.enable else ''}")
+    options = (f"{name}={','.join(names)}" for name, names in (("ENABLE", args.enable), ("WITHOUT", args.without)) if names)
+    print("Replay them, or fewer of them, with:", replay, *options)
+    print("The cause:", *f"{type(world.failures[0]).__name__}: {world.failures[0]}".split())
 
 
 def main(args: argparse.Namespace, directory: pathlib.Path) -> int:

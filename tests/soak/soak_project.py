@@ -69,7 +69,7 @@ def generate(world: World, images: pathlib.Path) -> None:
     world.succeed("init", "--host", DOMAIN, directory="shop")
     world.succeed("add", "postgres", directory="shop")
     text = operator.run("cat", "shop/flotilla.yaml")
-    world.database_image = database_images.write(images, "postgres").reference
+    world.database_images = [database_images.write(images, "postgres", version).reference for version in ("", "99")]
     for old, new in EDITS.items():
         check(old in text, f"the generated service file lacks {old!r}")
         text = text.replace(old, new)
@@ -93,7 +93,8 @@ def write_checkout(world: World, environment: Environment, version: str | None =
     for original, name in environment.names.items():
         text = re.sub(rf"(?m)^( +){original}:$", rf"\1{name}:", text)
     former = "\n    renamed_from: db" if database != "db" else ""
-    text = text.replace("image: postgres:17", f"image: {world.database_image}")
-    text = text.replace("database: postgres:17", f"database: postgres:17\n    image: {world.database_image}{former}")
+    image = world.database_images[environment.database_image]
+    text = text.replace("image: postgres:17", f"image: {image}")
+    text = text.replace("database: postgres:17", f"database: postgres:17\n    image: {image}{former}")
     (directory / "flotilla.yaml").write_text(text.replace("needs: [db", f"needs: [{database}").replace("${DB_", f"${{{database.upper()}_"))
     (directory / "version").write_text(version or environment.version)

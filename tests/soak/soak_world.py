@@ -80,6 +80,7 @@ class Environment:
         self.ledgers: dict[str, Ledger] = collections.defaultdict(Ledger)
         self.names = {name: name for name in ("shop", "shop-worker", "prices", "uploads", "report", "db")}  # from the original names
         self.version = "1"
+        self.database_image = 0  # an index in World.database_images
         self.payment_key = ""
         self.has_outage = False  # a step makes visitors fail on purpose
         self.was_deploying = False  # when the fingerprint was taken, the cluster could still roll a deployment back
@@ -96,7 +97,7 @@ class World:
         self.node_names: dict[Machine, str] = {}
         self.environments = {name: Environment(name) for name in ENVIRONMENTS}
         self.service_file = ""  # with the official image of the database
-        self.database_image = ""
+        self.database_images: list[str] = []  # of two major versions
         self.has_edition = False  # the latest release writes a file without it
         self.disturbances: list[Disturbance] = []
         self.backups: set[Backup] = set()  # every complete backup that was ever listed

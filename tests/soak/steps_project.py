@@ -143,6 +143,14 @@ def restart_database(turn: Turn) -> None:
         turn.run("restart", *turn.environment.flags, turn.environment.names["db"])
 
 
+def upgrade_database(turn: Turn) -> None:
+    """Moves to the other of two images that claim different major versions. No acknowledged row may be lost."""
+    turn.environment.database_image ^= 1
+    with turn.outage(f"the database of {turn.environment.name} gets another major version", turn.environment):
+        deploy(turn, "--upgrade-database")
+        end_monitoring(turn)
+
+
 def new_secret(turn: Turn) -> None:
     environment = turn.environment
     environment.payment_key = f"{environment.name}.key{turn.step.number}"
