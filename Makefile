@@ -675,6 +675,7 @@ check-backups: $(MESON_BUILD) check-postgres-ha
 check-postgres-ha: $(MESON_BUILD)
 	ninja -C build flotilla
 	python3 tests/chaos/postgres_ha.py build/flotilla $(STEPS)
+	$(if $(STEPS),,python3 tests/chaos/postgres_ha.py build/flotilla modernize quorum_loss)
 
 check-arm64: $(MESON_BUILD)
 	ninja -C build flotilla

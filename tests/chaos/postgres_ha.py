@@ -3,6 +3,7 @@
 
 Usage: postgres_ha.py PROGRAM [STEP...]. The steps are in STEPS, and the default is all. Needs root, and the packages patroni, python3-consul
 and haproxy. With PATRONI_PACKAGES=DIRECTORY, the members run the Patroni that `pip install --target DIRECTORY` has installed.
+If the first step is `modernize`, the group begins with the services that a file of the first edition gets.
 
 The stand-in for Spilo has what the recipe uses of that image: dash, curl, Patroni, PostgreSQL in /usr/lib/postgresql, and the user postgres,
 who owns /var/lib/postgresql. Source: postgres-appliance/Dockerfile and build_scripts in zalando/spilo, at the tag 4.0-p3.
@@ -66,8 +67,8 @@ def write_spilo(directory: pathlib.Path) -> str:
 class Database:
     """The client runs beside db-c, so no step takes that member's machine away."""
 
-    def __init__(self, site: Production, directory: pathlib.Path) -> None:
-        self.site, self.directory = site, directory
+    def __init__(self, site: Production, directory: pathlib.Path, is_pasted: bool) -> None:
+        self.site, self.directory, self.is_pasted = site, directory, is_pasted
         self.forgotten = 0  # the outcomes before a restore
         self.orders = 0  # the rows of that table in the newest backup
 
@@ -123,16 +124,37 @@ class Database:
         check(count > 0, f"the service file has no {pattern}")
         self.site.operator.write("shop/flotilla.yaml", text)
 
+    def use_stand_ins(self) -> None:
+        spilo = write_spilo(self.directory)
+        proxy = images.write(self.directory, [images.busybox(), images.Layer().copy("/usr/sbin/haproxy")], tag="haproxy",
+                             Env=[f"{images.PATH}:/usr/sbin"], User="app").reference
+        if self.is_pasted:
+            self.edit_file("image: haproxy:.*", f"image: {proxy}")
+            self.edit_file("image: ghcr.io.*", f"image: {spilo}")
+        else:
+            self.edit_file("    ha: true\n", f"    ha: true\n    image: {spilo}\n    proxy: {{image: '{proxy}'}}\n")
+
+    def place_client(self) -> None:
+        self.edit_file("    listen: none\n", f"    listen: none\n    place: {{require: node={self.volumes()['db-c']['node']}}}\n")
+
+    def modernize(self) -> None:
+        """The client keeps running, so that its record of commits covers the restarts."""
+        output = self.shell("cp ../added.yaml flotilla.yaml; flotilla modernize")
+        self.is_pasted = False
+        self.use_stand_ins()
+        self.place_client()
+        self.shell("flotilla deploy --only db")
+        self.shell(re.findall("flotilla exec .*", output)[0])
+
     def first_deployment(self) -> None:
-        self.site.operator.write("shop/flotilla.yaml", SERVICE_FILE)
+        self.site.operator.write("shop/flotilla.yaml", SERVICE_FILE.replace("edition: 2\n", "") if self.is_pasted else SERVICE_FILE)
         self.site.operator.write("shop/postgres_writer.py", (ROOT / "tests/chaos/clients/postgres_writer.py").read_text())
         self.shell(f"flotilla add postgres --ha --version {database_images.postgres_home().name}")
-        proxy = images.write(self.directory, [images.busybox(), images.Layer().copy("/usr/sbin/haproxy")], tag="haproxy",
-                             Env=[f"{images.PATH}:/usr/sbin"], User="app")
-        self.edit_file("    ha: true\n", f"    ha: true\n    image: {write_spilo(self.directory)}\n    proxy: {{image: '{proxy.reference}'}}\n")
+        self.shell("cp flotilla.yaml ../added.yaml")
+        self.use_stand_ins()
         self.shell("flotilla deploy; flotilla exec db-c -- patronictl list")
         check(len({volume["node"] for volume in self.volumes().values()}) == 3, "two members share a node")
-        self.edit_file("    listen: none\n", f"    listen: none\n    place: {{require: node={self.volumes()['db-c']['node']}}}\n")
+        self.place_client()
         self.shell("flotilla deploy")
         self.sql("CREATE TABLE numbers (number int PRIMARY KEY)")
 
@@ -310,11 +332,11 @@ class Database:
 
 
 def main() -> None:
-    if len(sys.argv) < 2 or set(sys.argv[2:]) - set(STEPS) or missing_requirement():
+    if len(sys.argv) < 2 or set(sys.argv[2:]) - {"modernize", *STEPS} or missing_requirement():
         sys.exit(__doc__)
     production.COMMAND_LIMIT_S = 3 * LIMIT_S  # restic has a low priority, and uploads the images to two nodes
     with tempfile.TemporaryDirectory() as directory, Production() as site:
-        database = Database(site, pathlib.Path(directory))
+        database = Database(site, pathlib.Path(directory), is_pasted=sys.argv[2:3] == ["modernize"])
         for name in ("first_deployment", *(sys.argv[2:] or STEPS)):
             database.run_step(name)
 

@@ -96,7 +96,24 @@ def modernize_replaces_only_unchanged_templates() -> None:
     check('changed: "database: redis:7.4"' in project.run("modernize"), "a file of the second edition keeps its template")
 
 
+def modernize_replaces_an_unchanged_group() -> None:
+    project = Project("project: shop\nservices:\n  web: {run: x}\n")
+    project.run("add", "postgres", "--ha", "--version", "16")
+    pasted, before = project.file.read_text(), project.services()
+    for changed in (pasted.replace("ttl: 20", "ttl: 30"), pasted.replace("    after: db-b\n", "    after: db-b\n    limit: {memory: 1GiB}\n"),
+                    pasted.replace("${project}/db", "other/db"), f"{pasted}environments:\n  staging: {{services: {{db: {{scale: 1}}}}}}\n"):
+        project.file.write_text(changed)
+        project.run("modernize")
+        check("ha: true" not in project.file.read_text(), project.file.read_text())
+    project.file.write_text(pasted.replace("    pull: missing\n", "") + "  last: {run: x}\n")
+    project.run("modernize")
+    text, after = project.file.read_text(), project.services()
+    check(text.endswith("}\n\n  db:\n    database: postgres:16\n    ha: true\n  last: {run: x}\n"), text)
+    for name in ("db-a", "db-b", "db-c"):
+        check(after[name]["volumes"] == before[name]["volumes"] and after[name]["env"] == before[name]["env"] | {"GROUP": "db"}, after[name])
+
+
 if __name__ == "__main__":
     sys.exit(rig.run_cases([a_recipe_never_changes_what_it_deploys, add_writes_one_key_in_the_second_edition,
                             keys_override_the_recipe_and_an_environment_overrides_both, an_invalid_database_is_explained,
-                            modernize_replaces_only_unchanged_templates]))
+                            modernize_replaces_only_unchanged_templates, modernize_replaces_an_unchanged_group]))

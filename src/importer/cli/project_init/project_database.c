@@ -123,6 +123,98 @@ static void replace_template(struct buf *text, const struct doc *service, struct
     }
 }
 
+/* ---- replacing the four services of --ha ----------------------------------------------------- */
+
+static const struct doc *find_entry(const struct doc *map, struct bytes name)
+{
+    const struct doc *at = map != NULL && map->kind == DOC_MAP ? map->first : NULL;
+    while (at != NULL && !bytes_eq(at->name->text, name)) {
+        at = at->next;
+    }
+    return at;
+}
+
+/* An added key could not become an override, because an override applies to all members. */
+static bool is_unchanged_service(const struct doc *original, const struct doc *root)
+{
+    const struct doc *service = find_entry(doc_find(root, "services"), original->name->text);
+    const struct doc *environments = doc_find(root, "environments");
+    size_t same = 0;
+    for (const struct doc *at = original->first; at != NULL; at = at->next) {
+        const struct doc *own = find_entry(service, at->name->text);
+        if (!is_same_value(at, own) && !(own == NULL && bytes_eq_str(at->name->text, "pull"))) {
+            return false;
+        }
+        same += own != NULL;
+    }
+    for (const struct doc *block = environments != NULL ? environments->first : NULL; block != NULL;
+         block = block->next) {
+        if (find_entry(find_entry(block, BYTES_LITERAL("services")), original->name->text)) {
+            return false;
+        }
+    }
+    return service != NULL && same == service->count;
+}
+
+/* Returns the template's services if the file has all of them unchanged, and otherwise NULL. The
+ * members must keep their Consul keys, or old and new members would each elect a primary. */
+static const struct doc *match_replicated_template(const struct doc *root, struct bytes name,
+                                                   const char *version, struct arena *arena)
+{
+    struct detected_project p = {.values = json_object()};
+    const struct doc *originals = NULL;
+    BUF_LOCAL(text, SIZE_MAX);
+    CHECK_OK(bytes_to_cstr(name, p.name, sizeof(p.name)));
+    project_database_set_values(&p, project_database_find_kind(BYTES_LITERAL("postgres")), version);
+    project_set(&p, "keys", "%s%s", doc_find(root, "project") != NULL ? "${project}/" : "", p.name);
+    CHECK_OK(project_template_expand("add_postgres_ha.yaml", p.values, &text));
+    json_decref(p.values);
+    if (doc_parse(buf_bytes(&text), arena, &originals, &(struct err_note){{0}}) != ERR_OK) {
+        return NULL;
+    }
+    for (const struct doc *at = originals->first; at != NULL; at = at->next) {
+        if (!is_unchanged_service(at, root)) {
+            return NULL;
+        }
+    }
+    return originals;
+}
+
+/* Changes nothing unless `service` is the first member of a group, and the result is valid. */
+static void replace_replicated_template(struct buf *text, const struct doc *root,
+                                        const struct doc *service, struct arena *arena,
+                                        struct writer *report)
+{
+    const struct bytes member = service->name->text;
+    const struct bytes name = bytes_of(member.data, member.len - min_u64(member.len, 2));
+    const struct doc *major =
+        find_entry(find_entry(service, BYTES_LITERAL("env")), BYTES_LITERAL("PG_MAJOR"));
+    char version[PROJECT_WORD_MAX];
+    struct doc_services unused;
+    BUF_LOCAL(changed, ADD_FILE_MAX);
+    BUF_LOCAL(entry, SIZE_MAX);
+    if (major == NULL || !bytes_eq_str(bytes_from(member, name.len), "-a") ||
+        !project_is_safe_word(major->text) ||
+        bytes_to_cstr(major->text, version, sizeof(version)) != ERR_OK) {
+        return;
+    }
+    const struct doc *originals = match_replicated_template(root, name, version, arena);
+    CHECK_OK(buf_printf(&entry, "%.*s:\n  database: postgres:%s\n  ha: true\n", BYTES_PRINT(name),
+                        version));
+    if (originals != NULL && buf_append(&changed, buf_bytes(text)) == ERR_OK &&
+        project_edit_replace_services(&changed, originals, buf_bytes(&entry)) == ERR_OK &&
+        doc_services(buf_bytes(&changed), arena, &unused, &(struct err_note){{0}}) == ERR_OK) {
+        buf_clear(text);
+        CHECK_OK(buf_append(text, buf_bytes(&changed)));
+        CLI_WRITE(
+            report,
+            "  %.*s: \"database: postgres:%s\" and \"ha: true\" replace its four services\n"
+            "    To let a running group accept writes while Flotilla has no quorum, run:\n"
+            "    flotilla exec %.*s -- patronictl edit-config --force -s failsafe_mode=true\n",
+            BYTES_PRINT(name), version, BYTES_PRINT(member));
+    }
+}
+
 void project_database_replace_templates(struct buf *text, struct writer *report)
 {
     const struct doc *root = NULL;
@@ -135,6 +227,7 @@ void project_database_replace_templates(struct buf *text, struct writer *report)
     for (const struct doc *at = services != NULL ? services->first : NULL; at != NULL;
          at = at->next) {
         replace_template(text, at, &arena, report);
+        replace_replicated_template(text, root, at, &arena, report);
     }
     arena_done(&arena);
 }

@@ -460,3 +460,36 @@ enum err project_edit_replace_keys(struct buf *text, struct bytes service, const
 {
     return apply_edit(text, replace_keys, &(struct key_replacement){service, keys, lines});
 }
+
+static enum err replace_services(struct bytes text, const struct doc *root, const void *argument,
+                                 struct buf *to)
+{
+    const struct key_replacement *change = argument;
+    const struct doc *services = doc_find(root, "services");
+    size_t copied = 0;
+    if (!is_block_mapping(text, services)) {
+        return ERR_BAD_INPUT;
+    }
+    for (const struct doc *at = services->first; at != NULL; at = at->next) {
+        size_t start = 0;
+        size_t end = 0;
+        if (!has_key(change->keys, at->name->text)) {
+            continue;
+        }
+        find_entry_lines(text, at, &start, &end);
+        if (start < copied || at->name->line < services->name->line) {
+            return ERR_BAD_INPUT; /* the service comes from a merged mapping */
+        }
+        TRY(buf_append(to, bytes_of(text.data + copied, start - copied)));
+        TRY(copied == 0 ? append_indented(to, change->lines, at->name->column - 1) : ERR_OK);
+        copied = end;
+    }
+    return buf_append(to, bytes_from(text, copied));
+}
+
+enum err project_edit_replace_services(struct buf *text, const struct doc *names,
+                                       struct bytes entries)
+{
+    return apply_edit(text, replace_services,
+                      &(struct key_replacement){.keys = names, .lines = entries});
+}

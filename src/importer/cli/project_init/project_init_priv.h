@@ -75,7 +75,8 @@ const struct database_kind *project_database_find_kind(struct bytes program);
 void project_database_set_values(struct detected_project *p, const struct database_kind *kind,
                                  const char *version);
 /* Gives the key `database` to each service in the valid `text` that has all keys of a template
- * unchanged, and removes those keys. Other keys stay as overrides. Reports each such service. */
+ * unchanged, and removes those keys. Other keys stay as overrides. The four services of --ha
+ * become one. Reports each such service. */
 void project_database_replace_templates(struct buf *text, struct writer *report);
 
 /* ---- project_edit.c -------------------------------------------------------------------------- */
@@ -114,6 +115,9 @@ ERR_CHECKED enum err project_edit_nest_service(struct buf *text, struct bytes na
 /* Replaces the service's keys that the mapping `keys` also has with the unindented `lines`. */
 ERR_CHECKED enum err project_edit_replace_keys(struct buf *text, struct bytes service,
                                                const struct doc *keys, struct bytes lines);
+/* Replaces the services that the mapping `names` also has with the unindented `entries`. */
+ERR_CHECKED enum err project_edit_replace_services(struct buf *text, const struct doc *names,
+                                                   struct bytes entries);
 /* Appends entries, which are not indented, to `services`. */
 ERR_CHECKED enum err project_edit_append_services(struct buf *text, struct bytes entries);
 /* Adds `need` to the service's `needs`, and to the lists that replace it in an environment. */
