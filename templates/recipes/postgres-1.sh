@@ -181,9 +181,8 @@ load() {
 # only while no client can connect. Base backups leave out a directory with this prefix.
 
 UPGRADE=${PGDATA:-}/pgsql_tmp.upgrade
-REJECTION='host all all all reject # upgrade'
 
-own_rules() { grep -vxF "$REJECTION" "$PGDATA/pg_hba.conf"; }
+own_rules() { grep -v '# upgrade$' "$PGDATA/pg_hba.conf"; }
 
 # Replaces pg_hba.conf with the output of the command, and waits until new connections follow it.
 set_rules() {
@@ -195,13 +194,43 @@ set_rules() {
     until [ "$(sql -c "SELECT pg_conf_load_time() >= '$before'")" = t ]; do sleep 0.1; done
 }
 
-rejecting_rules() { echo "$REJECTION"; own_rules; }
+rejecting_rules() {
+    printf '%s # upgrade\n' 'local all postgres trust' 'local all all reject' 'host all all all reject'
+    own_rules
+}
+
+# Fails if the server has something that its dump would lack.
+check_dumpable() {
+    problems=$(sql <<'SQL'
+SELECT format('The database %s allows no connections. Allow them, or drop it.', datname)
+    FROM pg_database WHERE NOT datallowconn AND datname <> 'template0';
+SELECT format('The subscription %s is enabled. Disable it.', subname) FROM pg_subscription WHERE subenabled;
+SELECT format('The replication slot %s would be lost. Drop it.', slot_name)
+    FROM pg_replication_slots WHERE NOT temporary AND slot_name !~ '^flotilla_[0-9a-f]{8}_';
+SELECT format('The transaction %s is prepared. Commit it or roll it back.', gid) FROM pg_prepared_xacts;
+SELECT format('The tablespace %s is outside the data directory. Move its tables, and drop it.', spcname)
+    FROM pg_tablespace WHERE oid >= 16384;
+SELECT 'TLS would be turned off. Move its settings to container.args, and its files out of the data directory.'
+    FROM pg_settings WHERE name = 'ssl' AND setting = 'on' AND source <> 'command line';
+SQL
+    )
+    [ -z "$problems" ] || fail "$problems"
+}
+
+# Prints the settings of postgresql.conf and of the files that it includes, as "dump" prints those of
+# ALTER SYSTEM.
+dump_configuration() {
+    sql -v prefix="$SETTING" <<'SQL'
+SELECT format('%s%s = ''%s''', :'prefix', name, regexp_replace(setting, '([''\\])', '\1\1', 'g'))
+    FROM pg_file_settings WHERE sourcefile !~ '/(postgresql.auto|flotilla).conf$' AND name IS NOT NULL ORDER BY seqno;
+SQL
+}
 
 # The first pause is for clients that were logging in under the earlier rules.
 shut_out_clients() {
     set_rules rejecting_rules
-    until sleep 1 && [ "$(sql -c 'SELECT count(pg_terminate_backend(pid)) FROM pg_stat_activity
-        WHERE client_addr IS NOT NULL')" = 0 ]; do :; done
+    until sleep 1 && [ "$(sql -c "SELECT count(pg_terminate_backend(pid)) FROM pg_stat_activity
+        WHERE client_addr IS NOT NULL OR backend_type = 'client backend' AND usename <> 'postgres'")" = 0 ]; do :; done
 }
 
 # The server runs this when prepare_upgrade has ended. If the server is shutting down, its successor
@@ -220,6 +249,7 @@ prepare_upgrade() {
     [ -e /dev/shm/has-login ] || fail 'First deploy the key "database" with the running version.'
     [ "$(sql -c 'SHOW hba_file')" = "$PGDATA/pg_hba.conf" ] ||
         fail "The setting hba_file prevents the upgrade from shutting out clients. Remove it first."
+    check_dumpable
     exec 9>/dev/shm/upgrade.lock
     flock -n 9 || fail "Another upgrade of this database is in progress."
     printf '%s\n' "$2" >/dev/shm/upgrade.sh
@@ -228,12 +258,11 @@ prepare_upgrade() {
     echo "The database accepts no clients until its new version has loaded this dump." >&2
     rm -rf "$UPGRADE"
     shut_out_clients
-    [ "$(sql -c 'SELECT count(*) FROM pg_prepared_xacts')" = 0 ] ||
-        fail "A dump would lack the prepared transactions. Commit them or roll them back first."
+    check_dumpable # a client may have changed something meanwhile
     mkdir "$UPGRADE"
     cp /dev/shm/upgrade.sh "$UPGRADE/recipe"
     echo "${PG_MAJOR:-$(postgres --version)}" >"$UPGRADE/from"
-    (dump) >"$UPGRADE/dump.new"
+    (dump_configuration; dump) >"$UPGRADE/dump.new"
     sync -f "$UPGRADE"
     mv "$UPGRADE/dump.new" "$UPGRADE/dump"
     echo

@@ -73,5 +73,7 @@ rm -f /dev/shm/has-login
 [ -e "$PGDATA" ] || [ ! -e "$PGDATA.replaced" ] || mv -T "$PGDATA.replaced" "$PGDATA" # see finish_upgrade
 continue_upgrade "$@"
 [ -e "$PGDATA/PG_VERSION" ] || initialize
+[ "$(cat "$PGDATA/PG_VERSION")" = "$(postgres --version | sed 's/^[^0-9]*\([0-9]*\).*/\1/')" ] ||
+    fail "The data is of PostgreSQL $(cat "$PGDATA/PG_VERSION"). Put that version into the service file, and run flotilla deploy --upgrade-database."
 set_login && touch /dev/shm/has-login || kill -INT $$ &
 exec postgres -h '*' "$@"

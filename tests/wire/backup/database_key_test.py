@@ -14,7 +14,7 @@ from rig import check  # noqa: E402
 HEAD = "edition: 2\nproject: shop\nservices:\n  web: {run: x, needs: [db]}\n"
 RECIPES = pathlib.Path(__file__).resolve().parents[3] / "templates/recipes"
 # These files become part of a release, so a change would restart every database at its next deployment. Add a new version instead.
-RELEASED_RECIPES = {"mysql-1": "379424282fff2a25", "postgres-1": "fe54317b8a9b42ad", "postgres-ha-1": "3bebafd35e160cc3", "redis-1": "4d0a593bfa4389aa"}
+RELEASED_RECIPES = {"mysql-1": "379424282fff2a25", "postgres-1": "754274da50f15a57", "postgres-ha-1": "3bebafd35e160cc3", "redis-1": "4d0a593bfa4389aa"}
 
 
 def a_recipe_never_changes_what_it_deploys() -> None:

@@ -136,11 +136,15 @@ def postgres_moves_to_another_major_version_or_keeps_serving() -> None:
 
         site.sql("CREATE EXTENSION citext; CREATE TABLE orders AS SELECT 7 AS n")
         site.shell("db", "psql -U postgres", "ALTER SYSTEM SET work_mem = '9MB'")
+        site.shell("db", "cat >>$PGDATA/postgresql.conf", "work_mem = 8MB\nshop.name = 'a''b\\\\c'\n")
         first_file, first_directory = site.file.read_text(), data_directory()
         lacking = images.Layer().whiteout(f"{database_images.postgres_home()}/lib/citext.so")
         newer = database_images.write(site.fleet.root / "images", "postgres", "99", [lacking])
         site.file.write_text(re.sub("image: .*", f"image: {newer.reference}", first_file))
         check("run flotilla deploy --upgrade-database" in site.run("deploy", code=1), "the error has no next step")
+        site.sql("CREATE DATABASE closed ALLOW_CONNECTIONS false")
+        check("closed allows no connections" in site.run("deploy", "--upgrade-database", code=1), "the dump would lack a database")
+        site.sql("DROP DATABASE closed")
 
         # A lock keeps the dump from ending, and then the command is killed.
         with subprocess.Popen(site.command("exec", "db", "--", "psql", "-U", "postgres", "app"), stdin=subprocess.PIPE, text=True,
@@ -150,6 +154,7 @@ def postgres_moves_to_another_major_version_or_keeps_serving() -> None:
             with subprocess.Popen(site.command("deploy", "--upgrade-database"), env=crashes.environment()) as upgrade:
                 try:
                     rig.wait_until("clients are shut out", lambda: not is_open(), 60, 0.2)
+                    site.shell("db", "psql -c ''", succeeds=False)
                     check("in progress" in site.run("deploy", "--upgrade-database", code=1), "two upgrades run at once")
                 finally:
                     upgrade.kill()
@@ -162,7 +167,8 @@ def postgres_moves_to_another_major_version_or_keeps_serving() -> None:
         check(data_directory() == first_directory, "the data was replaced")
 
         site.run("deploy", "--upgrade-database")
-        check(site.sql("INSERT INTO orders VALUES (9); SELECT sum(n) FROM orders; SHOW work_mem; SHOW is_superuser") == "24\n9MB\noff", "the data differs")
+        found = site.sql("INSERT INTO orders VALUES (9); SELECT sum(n) FROM orders; SHOW work_mem; SHOW shop.name; SHOW is_superuser")
+        check(found == "24\n9MB\na'b\\c\noff", found)
         check(data_directory() != first_directory == site.shell("db", "stat -c %i $PGDATA.replaced"), "the old files are not kept")
         check("accepts no clients" not in site.run("deploy", "--upgrade-database"), "the same version is dumped")
 

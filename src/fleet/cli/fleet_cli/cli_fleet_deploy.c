@@ -307,7 +307,31 @@ static int review_databases(const struct deploy_command *d)
     return CLIENT_OK;
 }
 
-static int begin_database_upgrade(const struct deploy_service_definition *s, pid_t *ret_child)
+/* The database would be closed to an earlier deployment's migration, and while this one waits. */
+static int require_idle_project(const struct deploy_command *d)
+{
+    json_t *project = NULL;
+    CLIENT_TRY(d->is_recorded ? cli_fleet_get_project(d->work, d->project, 0, &project)
+                              : CLIENT_OK);
+    bool is_busy = false;
+    for (const char *const *key = (const char *const[]){"active", "latest", NULL}; *key != NULL;
+         key++) {
+        const json_t *deployment = json_object_get(project, *key);
+        is_busy = is_busy ||
+                  (json_is_object(deployment) && !cli_fleet_field_is_truthy(deployment, "ended") &&
+                   !cli_fleet_field_is(deployment, "state", "monitoring"));
+    }
+    json_decref(project);
+    return is_busy ? client_next(client_fail(&d->work->client, CLIENT_FAILED,
+                                             "nothing was changed, because another deployment of "
+                                             "%s is in progress",
+                                             d->project),
+                                 "upgrade the database when that deployment has ended")
+                   : CLIENT_OK;
+}
+
+static int begin_database_upgrade(const struct deploy_command *d,
+                                  const struct deploy_service_definition *s, pid_t *ret_child)
 {
     json_t *services = NULL;
     int code = CLIENT_OK;
@@ -319,6 +343,7 @@ static int begin_database_upgrade(const struct deploy_service_definition *s, pid
         return cli_usage(s->work.call,
                          "--upgrade-database cannot be combined with --detach for PostgreSQL");
     }
+    CLIENT_TRY(require_idle_project(d));
     CLIENT_TRY(cli_fleet_get(&s->work.client, CLI_FLEET_SERVICES "?instances", &services));
     JSON_IN_FOREACH (service, json_object_get(services, "services")) {
         if (cli_fleet_field_is(service, "name", s->name)) {
@@ -334,7 +359,7 @@ static int release_with_database_upgrades(struct deploy_command *d)
     pid_t children[DOC_SERVICES_MAX] = {0};
     int code = CLIENT_OK;
     for (size_t i = 0; i < d->count && code == CLIENT_OK; i++) {
-        code = begin_database_upgrade(&d->services[i], &children[i]);
+        code = begin_database_upgrade(d, &d->services[i], &children[i]);
     }
     code = code == CLIENT_OK ? cli_deploy_release(d) : code;
     for (size_t i = 0; i < d->count; i++) {
