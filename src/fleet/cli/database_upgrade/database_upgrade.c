@@ -33,16 +33,16 @@ static int start_operation(const struct client *client, const json_t *instance, 
 {
     const char *script =
         (const char *)recipe_find_file(BYTES_LITERAL("postgres-1"), ".sh")->content.data;
-    const char *const words[] = {"/bin/sh",         "-c",    "eval \"$3\"", "sh",
-                                 "prepare_upgrade", version, script};
+    const char *const args[] = {"/bin/sh",         "-c",    "eval \"$3\"", "sh",
+                                "prepare_upgrade", version, script};
     BUF_LOCAL(argument, EXEC_BODY_MAX);
     struct writer w = writer_of(&argument);
     write_blob(&w, json_member_text(instance, "id"));
     write_u16(&w, 0); /* the rows, the columns and the type of the terminal */
     write_u16(&w, 0);
     write_blob(&w, BYTES_LITERAL(""));
-    for (size_t i = 0; i < COUNT_OF(words); i++) {
-        write_raw(&w, bytes_of(words[i], strlen(words[i]) + 1));
+    for (size_t i = 0; i < COUNT_OF(args); i++) {
+        write_raw(&w, bytes_of(args[i], strlen(args[i]) + 1));
     }
     CHECK_OK(w.err);
     return tunnel_client_open(client, (uint32_t)client_number(instance, "node_id"),
