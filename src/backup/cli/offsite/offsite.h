@@ -20,6 +20,7 @@
  *
  *   files        of a dump: the PART with the volume's other files, and "before_load" if the
  *                service file says which those are
+ *   project      the volume's owner
  *   shrunk_from  {"backup", "bytes", "time"} of an earlier, much larger dump
  *   padded       true for a tar archive with padding (offsite_archive.c)
  *   sqlite       the paths of the SQLite databases that were copied consistently

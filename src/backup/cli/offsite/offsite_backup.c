@@ -407,8 +407,9 @@ static int back_up_volumes(struct backup_run *run, const json_t *volumes)
             continue;
         }
         json_t *part = offsite_keep_json_until_exit(
-            o, json_pack("{s:s,s:s}", "node", client_text(volume, "node"), "made",
-                         client_text(volume, "made")));
+            o,
+            json_pack("{s:s,s:s,s:O*}", "node", client_text(volume, "node"), "made",
+                      client_text(volume, "made"), "project", json_object_get(volume, "project")));
         if (store_volume_or_replica(o, current, volume, part) == CLIENT_OK) {
             report_stored_volume(run, volume, part);
         } else {
