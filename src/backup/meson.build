@@ -12,6 +12,7 @@ modules = [
   'cli/state_backup',
   'cli/offsite',
   'cli/wal_archive',
+  'cli/backup_grant',
   'cli/volume_lock',
   'cli/volume_restore',
   'cli/cluster_restore',

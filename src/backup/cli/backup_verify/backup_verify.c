@@ -1,6 +1,7 @@
 /* Chooses the backups to verify, and records the results. See backup_verify.h. */
 #include "backup_verify/backup_verify.h"
 
+#include "backup_grant/backup_grant.h"
 #include "backup_verify/backup_verify_priv.h"
 #include "file/file.h"
 #include "fleet_cli/cli_volume.h"
@@ -82,6 +83,21 @@ static enum verification_result judge_files_without_dump(struct verification *v,
     return VERIFICATION_NOT_VERIFIED;
 }
 
+/* A scratch copy hands the data to the service's commands, and so to the caller. */
+static bool may_read_part(struct verification *v, const json_t *part)
+{
+    if (!backup_grant_is_active()) {
+        return true;
+    }
+    if (backup_grant_check_part(&v->o, v->volume, part, v->id) != CLIENT_OK) {
+        return false;
+    }
+    const char *loader = volume_restore_service_of_dump(&v->o, v->volume, part);
+    json_t *listing = NULL;
+    return loader == NULL || (offsite_api_get_json(&v->o, CLI_VOLUMES, &listing) == CLIENT_OK &&
+                              backup_grant_check_service(&v->o, listing, loader) == CLIENT_OK);
+}
+
 static enum verification_result check_backup(struct verification *v)
 {
     struct offsite_command_context *o = &v->o;
@@ -91,6 +107,9 @@ static enum verification_result check_backup(struct verification *v)
     const json_t *part = json_object_get(json_object_get(v->index, "volumes"), v->name);
     if (part == NULL) {
         (void)client_fail(o->client, CLIENT_FAILED, "backup %s does not have this volume", v->id);
+        return VERIFICATION_NOT_VERIFIED;
+    }
+    if (!may_read_part(v, part)) {
         return VERIFICATION_NOT_VERIFIED;
     }
     offsite_print("volume %s: verifying backup %s from %s", v->name, v->id,
@@ -193,7 +212,8 @@ verify_capturing_errors(struct verification *v,
 static enum verification_result replay_archive(struct verification *v)
 {
     json_t *part = NULL;
-    return wal_archive_find_part(&v->o, v->volume, WAL_CHAIN_LATEST, &part) == CLIENT_OK
+    return wal_archive_find_part(&v->o, v->volume, WAL_CHAIN_LATEST, &part) == CLIENT_OK &&
+                   may_read_part(v, part)
                ? backup_verify_dump(&v->o, v->volume, part)
                : VERIFICATION_NOT_VERIFIED;
 }
@@ -272,7 +292,8 @@ static void add_volumes_with_backups(const json_t *volumes, json_t *names)
         const json_t *backup = json_object_get(volume, "backup");
         if (cli_fleet_field_is_truthy(backup, "id") &&
             !cli_fleet_field_is(backup, "state", "skipped") &&
-            !cli_fleet_field_is_truthy(volume, "detached")) {
+            !cli_fleet_field_is_truthy(volume, "detached") &&
+            backup_grant_has_volume(client_text(volume, "name"))) {
             (void)json_object_set(names, client_text(volume, "name"), json_true());
         }
     }
@@ -302,6 +323,7 @@ int backup_verify_volumes(struct offsite_command_context *o)
     for (void *at = json_object_iter(names); at != NULL; at = json_object_iter_next(names, at)) {
         const char *name = json_object_iter_key(at);
         const json_t *volume = cli_volume_find(listing, name);
+        CLIENT_TRY(backup_grant_check_volume(o, name));
         const int code =
             volume != NULL ? verify_volume(o, volume)
                            : client_fail(o->client, CLIENT_FAILED,

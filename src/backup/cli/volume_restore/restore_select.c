@@ -1,4 +1,5 @@
 /* Decides which volumes a restore replaces, from which parts of the backup, and on which nodes. */
+#include "backup_grant/backup_grant.h"
 #include "cli_common/cli_project.h"
 #include "fleet_cli/cli_volume.h"
 #include "json_in/json_member.h"
@@ -25,7 +26,8 @@ int restore_plan_init(struct offsite_command_context *o, struct restore_plan *pl
     if (plan->project != NULL || getenv(BACKUP_SCHEDULE_VARIABLE) == NULL) {
         CLIENT_TRY(cli_select_environment(o->work, o->options->env, &plan->project));
     }
-    return offsite_api_get_json(o, CLI_VOLUMES, &plan->volumes);
+    CLIENT_TRY(offsite_api_get_json(o, CLI_VOLUMES, &plan->volumes));
+    return backup_grant_select_project(o, plan->volumes, &plan->project);
 }
 
 /* ---- arguments ------------------------------------------------------------------------------- */

@@ -60,6 +60,14 @@ int restore_check_replica_nodes(const struct restore_plan *plan);
  * volumes from `names`, or else the last commits of databases whose node is lost. */
 int restore_choose_archived_parts(struct restore_plan *plan, json_t *names);
 
+/* ---- restore_grant.c ------------------------------------------------------------------------- */
+
+/* Fails unless the caller may read the volumes `names`, and the parts that were chosen for them. */
+int restore_check_granted_sources(const struct restore_plan *plan, json_t *names);
+/* Fails unless the caller may replace the targets and stop the services. Reads the volumes again,
+ * because a name can get another owner while the command waits for a reply or a lock. */
+int restore_check_granted_targets(const struct restore_plan *plan);
+
 /* ---- restore_own_dump.c ---------------------------------------------------------------------- */
 
 /* Adds the dump in the local file `path` as the part of the database among `names`, and removes the
