@@ -354,6 +354,7 @@ static int run_locked(const struct restore_plan *plan, int (*run)(const struct r
     }
     int code = volume_lock_acquire(&lock, plan->o->client, plan->volumes, locked,
                                    plan->o->options->wait_s);
+    code = code == CLIENT_OK ? restore_check_granted_targets(plan) : code;
     if (code == CLIENT_OK) {
         code = run(plan);
     }
@@ -428,11 +429,14 @@ int volume_restore_verb(struct offsite_command_context *o)
         CLIENT_TRY(restore_resolve_argument(&plan, o->args[i], names));
     }
     CLIENT_TRY(options->lost ? restore_resolve_lost_volumes(&plan, names) : CLIENT_OK);
+    CLIENT_TRY(restore_check_granted_sources(&plan, names));
     CLIENT_TRY(restore_choose_archived_parts(&plan, names));
     CLIENT_TRY(restore_choose_parts(&plan, names));
     CLIENT_TRY(options->to != NULL   ? restore_select_other_service(&plan, names)
                : options->as != NULL ? restore_select_new_volume(&plan, names)
                                      : restore_select_in_place(&plan, names, true));
+    CLIENT_TRY(restore_check_granted_sources(&plan, names));
+    CLIENT_TRY(restore_check_granted_targets(&plan));
     return run_plan(&plan, false);
 }
 
