@@ -260,7 +260,7 @@ def a_deployer_can_neither_change_nor_read_the_schedule():
     for command in (f"secret set {SCHEDULE}", f"secret remove {SCHEDULE}"):
         expect(first.flotilla(f"{command} --token-file deploy.token", 1, "{}"), "acl:write")
     first.flotilla("""access policy put deploy 'fleet = "write" operator = "read"'""")
-    expect(first.flotilla("backups list --token-file deploy.token", 1), "acl:write")
+    expect(first.flotilla("backups schedule --token-file deploy.token", 1), "acl:write")
     expect(first.flotilla("backups list"), "complete", "off-site")
     (first.lib / "home/job.json").write_text(json.dumps({"name": "show", "job": {}, "run": "true", "env": {"ALL": f"secret:{SCHEDULE}"}}))
     expect(first.flotilla("deploy job.json", 1), "reserved for off-site backups")

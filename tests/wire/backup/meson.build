@@ -1,6 +1,7 @@
 # Wire tests of backup. tests/wire/meson.build describes the table.
 rows = {
   'wire_environment_names': {'timeout': 600},
+  'wire_project_token': {'timeout': 600},
   'wire_volume_restore': {'timeout': 600},
   'wire_verify': {'timeout': 900, 'tags': ['slow']},
   'wire_scratch': {'timeout': 300},

@@ -1,6 +1,7 @@
 /* Defines the `flotilla backups` commands. */
 #include "backups_cli/backups_cli.h"
 
+#include "backup_grant/backup_grant.h"
 #include "backup_verify/backup_verify.h"
 #include "cli_common/cli_project.h"
 #include "volume_restore/volume_restore.h"
@@ -15,7 +16,7 @@
 #define VERB_ACTION(...) CLI_ACTION_RUN_BY(backups_run_action, __VA_ARGS__)
 
 VERB(run_list, backups_list)
-VERB(run_now, offsite_back_up_to_location)
+VERB(run_now, backup_grant_is_active() ? backup_grant_back_up : offsite_back_up_to_location)
 VERB(run_schedule, offsite_set_schedule)
 VERB(run_verify, backup_verify_volumes)
 VERB(run_restore, volume_restore_verb)
@@ -86,7 +87,8 @@ static const struct cli_command COMMANDS[] = {
      "  flotilla backups list\n",
      FLAGS_OF(FLAGS_PLAIN), VERB_ACTION(run_list, 0, 0)},
     {"backups now", "", "Take a backup now, and wait for it",
-     "If a volume cannot be read, the backup keeps that volume's previous data, and the exit code is 1.\n",
+     "If a volume cannot be read, the backup keeps that volume's previous data, and the exit code is 1.\n"
+     "With a project's token, the output and the exit code cover only the volumes of that project.\n",
      "  flotilla backups now\n",
      FLAGS_OF(FLAGS_PLAIN), VERB_ACTION(run_now, 0, 0)},
     {"backups schedule", "[cluster:]", "Turn on scheduled backups, or change their settings",
@@ -137,8 +139,9 @@ static const struct cli_command COMMANDS[] = {
 static const struct cli_topic TOPIC = {"backups", "Backups of volumes and databases",
     "A backup has the volumes and the cluster's state. The program restic stores it encrypted and\n"
     "incrementally, on another node of the cluster or off-site. These commands run on a node, so your\n"
-    "computer needs neither restic nor a key file. With ACLs, all but backups status require a token\n"
-    "with acl = write, fleet = write and operator = read.\n",
+    "computer needs neither restic nor a key file. With ACLs, a token that may deploy a project can\n"
+    "list, take, verify, restore and undo the backups of that project's volumes. Everything else requires\n"
+    "acl = write, fleet = write and operator = read.\n",
     CLI_ROWS(COMMANDS)};
 
 const struct cli_table BACKUPS_CLI = {

@@ -29,6 +29,9 @@ const struct flag *backups_find_flag(const struct cli_command *command, const ch
 /* True for a flag that names a file or a node to connect to. Such flags never reach a node. */
 bool backups_is_local_flag(const struct flag *flag);
 
+/* True if a node runs the verb, such as "now", for a caller with a grant (backup_grant.h). */
+bool backups_is_granted_verb(const char *verb);
+
 /* Runs a helper process (backup_record.h) and exits, if the arguments ask for one. */
 void backups_helper_main(int argc, char **argv);
 /* The helper for BACKUP_COPIES_TUNNEL. `argv` is the data directory, the disk's reserve in bytes,

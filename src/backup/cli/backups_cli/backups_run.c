@@ -1,11 +1,13 @@
 /* Decides where a verb of `flotilla backups` runs, and is the caller's end of a verb on a node. */
 #include "backups_cli/backups_cli.h"
 
+#include "bytes/buf_local.h"
 #include "cli_common/cli_project.h"
 #include "file/file.h"
-#include "fleet_cli/fleet_cli.h"
+#include "fleet_cli/cli_volume.h"
 #include "json_in/json_in.h"
 #include "shim/exec.h"
+#include "tunnel/tunnel.h"
 #include "tunnel_client/tunnel_client.h"
 
 #include <errno.h>
@@ -122,14 +124,15 @@ static int relay_until_exit(const struct cli_work *work, int socket)
 }
 
 /* Returns BACKUPS_NO_RESTIC_EXIT if the verb has not started, so that another node may be tried. */
-static int run_on_member(const struct cli_work *work, const json_t *member, struct bytes request)
+static int run_on_member(const struct cli_work *work, const json_t *member, const char *kind,
+                         struct bytes request)
 {
     struct tunnel_client *tunnel = NULL;
     const char *name = client_text(member, "name");
     bool is_node_at_fault = false;
     const int opened =
-        tunnel_client_open_on_any(&work->client, (uint32_t)client_number(member, "id"),
-                                  BACKUP_COMMAND_TUNNEL, request, &is_node_at_fault, &tunnel);
+        tunnel_client_open_on_any(&work->client, (uint32_t)client_number(member, "id"), kind,
+                                  request, &is_node_at_fault, &tunnel);
     if (opened != CLIENT_OK) {
         return is_node_at_fault ? BACKUPS_NO_RESTIC_EXIT : opened;
     }
@@ -158,11 +161,71 @@ static int read_project_of_file(const struct cli_work *work, const char *env, co
     return CLIENT_OK;
 }
 
+/* True if the node says that the token lacks a permission that BACKUP_COMMAND_TUNNEL needs. After
+ * any failure, the request for that tunnel reports the cause. */
+static bool needs_grant(const struct cli_work *work)
+{
+    const struct bytes checks =
+        BYTES_LITERAL("{\"checks\":[{\"resource\":\"acl\",\"access\":\"write\"},"
+                      "{\"resource\":\"operator\",\"access\":\"read\"}]}");
+    struct http_reply reply;
+    json_t *response = NULL;
+    bool is_lacking = false;
+    if (!backups_is_granted_verb(work->call->command->name + strlen("backups ")) ||
+        client_token_for(&work->client)[0] == '\0' ||
+        client_try(&work->client, HTTP1_METHOD_POST, BYTES_LITERAL("/v1/flotilla/access/check"),
+                   checks, &reply, &(struct err_note){{0}}) != ERR_OK) {
+        return false;
+    }
+    if (reply.status == 200 && client_parse(buf_bytes(&reply.body), &response) == ERR_OK) {
+        JSON_IN_FOREACH (allowed, json_object_get(response, "allowed")) {
+            is_lacking = is_lacking || json_is_false(allowed);
+        }
+    }
+    json_decref(response);
+    http_reply_done(&reply);
+    return is_lacking;
+}
+
+/* Writes the first word of the argument of TUNNEL_BACKUP_GRANTED. */
+static int write_visible_volumes(const struct cli_work *work, struct writer *w)
+{
+    static const char *const LISTS[] = {"volumes", CLI_KEPT_VOLUMES};
+    json_t *listing = NULL;
+    CLIENT_TRY(client_json(&work->client, BYTES_LITERAL(CLI_VOLUMES), &listing));
+    for (size_t i = 0; i < COUNT_OF(LISTS); i++) {
+        JSON_IN_FOREACH (volume, json_object_get(listing, LISTS[i])) {
+            if (cli_volume_find_live_or_kept(listing, client_text(volume, "name")) == volume) {
+                CLI_WRITE(w, "%s,", client_text(volume, "name"));
+            }
+        }
+    }
+    write_u8(w, 0);
+    json_decref(listing);
+    return CLIENT_OK;
+}
+
+/* Lists the nodes as OFFSITE_MEMBERS does, for a token that may not read the members. */
+static int list_nodes_with_leader(const struct cli_work *work, json_t **ret_table)
+{
+    CLIENT_TRY(client_json(&work->client, BYTES_LITERAL(CLI_FLEET_NODES), ret_table));
+    json_t *status = client_try_get_json(&work->client, "/v1/flotilla/status");
+    json_t *nodes = json_object_get(*ret_table, "nodes");
+    for (size_t i = 0; i < json_array_size(nodes); i++) {
+        json_t *node = json_array_get(nodes, i);
+        const uint64_t leader = client_number(json_object_get(status, "leader"), "id");
+        (void)json_object_set_new(node, "leader",
+                                  json_boolean(client_number(node, "id") == leader));
+    }
+    (void)json_object_set(*ret_table, "members", nodes);
+    json_decref(status);
+    return CLIENT_OK;
+}
+
 /* Tries the leader first, because backups on the same node wait for each other. */
 static int run_on_a_node(const struct cli_work *work)
 {
     json_t *table = NULL;
-    struct buf request;
     int code = BACKUPS_NO_RESTIC_EXIT;
     const struct offsite_options *options = work->own;
     const char *project = NULL;
@@ -175,19 +238,22 @@ static int run_on_a_node(const struct cli_work *work)
     if ((options->env != NULL || is_implied) && options->project == NULL) {
         CLIENT_TRY(read_project_of_file(work, options->env, &project));
     }
-    CLIENT_TRY(client_json(&work->client, BYTES_LITERAL(OFFSITE_MEMBERS), &table));
-    buf_init(&request, SIZE_MAX);
+    const bool has_grant = needs_grant(work);
+    const char *kind = has_grant ? TUNNEL_BACKUP_GRANTED : BACKUP_COMMAND_TUNNEL;
+    BUF_LOCAL(request, SIZE_MAX);
     struct writer w = writer_of(&request);
+    CLIENT_TRY(has_grant ? write_visible_volumes(work, &w) : CLIENT_OK);
+    CLIENT_TRY(has_grant ? list_nodes_with_leader(work, &table)
+                         : client_json(&work->client, BYTES_LITERAL(OFFSITE_MEMBERS), &table));
     write_request(work, project, &w);
     for (int pass = 0; pass < 2; pass++) {
         JSON_IN_FOREACH (member, json_object_get(table, "members")) {
             if (code == BACKUPS_NO_RESTIC_EXIT && cli_fleet_field_is(member, "state", "alive") &&
                 json_is_true(json_object_get(member, "leader")) == (pass == 0)) {
-                code = run_on_member(work, member, buf_bytes(&request));
+                code = run_on_member(work, member, kind, buf_bytes(&request));
             }
         }
     }
-    buf_done(&request);
     json_decref(table);
     return code != BACKUPS_NO_RESTIC_EXIT
                ? code

@@ -5,6 +5,7 @@
  * continues. */
 #include "backups_cli/backups_cli.h"
 
+#include "backup_grant/backup_grant.h"
 #include "file/file.h"
 #include "process/program.h"
 #include "shim/exec.h"
@@ -43,6 +44,37 @@ static int send_exit_frame(int code, const char *message)
     return code;
 }
 
+static bool is_in_list(struct bytes list, const char *word)
+{
+    for (struct bytes item; text_next_item(&list, &item);) {
+        if (bytes_eq_str(item, word)) {
+            return true;
+        }
+    }
+    return false;
+}
+
+bool backups_is_granted_verb(const char *verb)
+{
+    return is_in_list(BYTES_LITERAL("list, now, verify, restore, undo"), verb);
+}
+
+/* Returns the first flag of a permitted request that a grant does not cover, or NULL. A flag is
+ * listed here only once the checks of backup_grant.h confine its effects. */
+static const char *find_ungranted_flag(char **flags)
+{
+    for (; strcmp(*flags, "--") != 0; flags++) {
+        char name[FLAGS_SHOWN_MAX];
+        (void)snprintf(name, sizeof(name), "%.*s", (int)strcspn(*flags, "="), *flags);
+        if (!is_in_list(BYTES_LITERAL("--at, --backup, --env, --node, --old-machine-is-off, "
+                                      "--p, --project, --to, --wait, --yes"),
+                        name)) {
+            return *flags;
+        }
+    }
+    return NULL;
+}
+
 /* Accepts only what backups_run.c sends: the verb, flags as --NAME or --NAME=VALUE, "--" and the
  * positional arguments. */
 static bool is_permitted(int argc, char **argv)
@@ -50,7 +82,8 @@ static bool is_permitted(int argc, char **argv)
     const struct cli_topic *topic = BACKUPS_CLI.topics[0];
     const struct cli_command *command = NULL;
     for (size_t i = 0; i < topic->count && argc > 0; i++) {
-        if (topic->commands[i].run == backups_run_action &&
+        if ((backup_grant_is_active() ? backups_is_granted_verb(argv[0])
+                                      : topic->commands[i].run == backups_run_action) &&
             strcmp(topic->commands[i].name + strlen("backups "), argv[0]) == 0) {
             command = &topic->commands[i];
         }
@@ -149,6 +182,12 @@ static int run_session(int argc, char **argv)
         return send_exit_frame(CLIENT_USAGE, "the node does not accept this command or one of its "
                                              "flags; it may run another version of Flotilla");
     }
+    const char *denied = backup_grant_is_active() ? find_ungranted_flag(argv + 2) : NULL;
+    if (denied != NULL) {
+        (void)err_note_set(&note, ERR_DENIED, "Permission denied: %.*s requires acl:write",
+                           (int)strcspn(denied, "="), denied);
+        return send_exit_frame(CLIENT_FAILED, note.text);
+    }
     if (program_run(restic, NULL, NULL, &(struct err_note){{0}}) != ERR_OK) {
         return send_exit_frame(BACKUPS_NO_RESTIC_EXIT, "");
     }
@@ -175,6 +214,16 @@ static int run_session(int argc, char **argv)
     const int code = program_wait(verb);
     return send_exit_frame(code >= 0 ? code : EXIT_SIGNAL_BASE - code,
                            code >= 0 ? "" : "the command was interrupted on its node");
+}
+
+/* `argv` is the grant, followed by the arguments of run_session. */
+static int run_granted_session(int argc, char **argv)
+{
+    if (argc < 1) {
+        return send_exit_frame(CLIENT_USAGE, "the request has no grant");
+    }
+    check_allocated(setenv(BACKUP_GRANT_VARIABLE, argv[0], 1) == 0);
+    return run_session(argc - 1, argv + 1);
 }
 
 static void copy_until_end(int from, int to)
@@ -240,6 +289,7 @@ void backups_helper_main(int argc, char **argv)
         const char *flag;
         int (*run)(int argc, char **argv);
     } HELPERS[] = {{BACKUP_COMMAND_FLAG, run_session},
+                   {BACKUP_GRANTED_FLAG, run_granted_session},
                    {BACKUP_COPIES_FLAG, backups_serve_copies},
                    {BACKUP_RELAY_FLAG, run_relay},
                    {BACKUP_ARCHIVER_FLAG, run_archiver}};

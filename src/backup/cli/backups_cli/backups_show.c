@@ -1,6 +1,7 @@
 /* Implements `flotilla backups status` and `flotilla backups list`. */
 #include "backups_cli/backups_cli.h"
 
+#include "backup_grant/backup_grant.h"
 #include "cli_common/cli_project.h"
 #include "fleet_cli/cli_volume.h"
 #include "grid/grid.h"
@@ -121,7 +122,8 @@ static const char *volumes_of(struct offsite_command_context *o, const json_t *b
 {
     const char *names = "";
     JSON_IN_FOREACH (tag, json_object_get(backup, "tags")) {
-        if (bytes_has_prefix(json_in_text(tag), BYTES_LITERAL(OFFSITE_VOLUME_TAG))) {
+        if (bytes_has_prefix(json_in_text(tag), BYTES_LITERAL(OFFSITE_VOLUME_TAG)) &&
+            backup_grant_has_volume(json_string_value(tag) + strlen(OFFSITE_VOLUME_TAG))) {
             const char *name = json_string_value(tag) + strlen(OFFSITE_VOLUME_TAG);
             names = offsite_sprintf(o, "%s, %s%s", names, name,
                                     offsite_has_failed(backup, name) ? " (failed verification)"
@@ -132,21 +134,43 @@ static const char *volumes_of(struct offsite_command_context *o, const json_t *b
     return names[0] != '\0' ? names + 2 : "-";
 }
 
+static void add_backup_row(struct offsite_command_context *o, struct grid *grid,
+                           const json_t *backup, const char *where)
+{
+    grid_cell(grid, "%s", client_text(backup, "short_id"));
+    grid_cell(grid, "%s", offsite_format_age(o, client_text(backup, "time")));
+    grid_cell(grid, "%s", offsite_has_tag(backup, "incomplete") ? "incomplete" : "complete");
+    grid_cell(grid, "%s", where);
+    grid_cell(grid, "%s", offsite_cluster_of(backup));
+    grid_cell(grid, "%s", volumes_of(o, backup));
+}
+
+/* Shows neither other volumes, nor other clusters, nor where an off-site repository is. */
+static int add_granted_backups(struct offsite_command_context *o, void *grid)
+{
+    json_t *backups = NULL;
+    json_t *status = NULL;
+    CLIENT_TRY(offsite_api_get_json(o, OFFSITE_STATUS, &status));
+    CLIENT_TRY(offsite_list_snapshots_by_tag(o, OFFSITE_TAG, &backups));
+    JSON_IN_FOREACH (backup, backups) {
+        const char *volumes = volumes_of(o, backup);
+        const bool is_on_node = offsite_is_cluster_location(o);
+        if (strcmp(volumes, "-") != 0 &&
+            (is_on_node || offsite_belongs_to(backup, client_text(status, "cluster_id")))) {
+            add_backup_row(o, grid, backup, is_on_node ? offsite_where(o) : "off-site");
+        }
+    }
+    return CLIENT_OK;
+}
+
 static int add_backups_of_repository(struct offsite_command_context *o, void *grid)
 {
     json_t *backups = NULL;
     CLIENT_TRY(offsite_list_snapshots_by_tag(o, OFFSITE_TAG, &backups));
     JSON_IN_FOREACH (backup, backups) {
-        grid_cell(grid, "%s", client_text(backup, "short_id"));
-        grid_cell(grid, "%s", offsite_format_age(o, client_text(backup, "time")));
-        grid_cell(grid, "%s", offsite_has_tag(backup, "incomplete") ? "incomplete" : "complete");
-        grid_cell(grid, "%s",
-                  offsite_is_cluster_location(o) ||
-                          json_object_get(o->repository, "replaced") != NULL
-                      ? offsite_where(o)
-                      : "off-site");
-        grid_cell(grid, "%s", offsite_cluster_of(backup));
-        grid_cell(grid, "%s", volumes_of(o, backup));
+        const bool is_named =
+            offsite_is_cluster_location(o) || json_object_get(o->repository, "replaced") != NULL;
+        add_backup_row(o, grid, backup, is_named ? offsite_where(o) : "off-site");
     }
     return CLIENT_OK;
 }
@@ -162,7 +186,8 @@ int backups_list(struct offsite_command_context *o)
     }
     o->volumes = json_object_get(listing, "volumes");
     grid_init(&grid, COUNT_OF(HEADINGS), HEADINGS);
-    const int code = offsite_for_each_repository(o, add_backups_of_repository, &grid);
+    const int code = offsite_for_each_repository(
+        o, backup_grant_is_active() ? add_granted_backups : add_backups_of_repository, &grid);
     CLIENT_TRY(cli_print_grid(o->work, &grid));
     return code;
 }

@@ -13,6 +13,11 @@
 #include <sys/socket.h>
 #include <unistd.h>
 
+enum {
+    /* Limit (count): The backup commands that a node runs at once for deploy tokens. */
+    BACKUP_GRANTED_SESSIONS_MAX = 8
+};
+
 struct backup_session {
     struct list link;
     struct backup_sessions *sessions;
@@ -20,6 +25,7 @@ struct backup_session {
     struct tunnel *tunnel;   /* NULL once the tunnel is closed */
     clk_ms manual_backup_ms; /* the start of `flotilla backups now`; 0 for other sessions */
     bool is_command;
+    bool has_grant;
 };
 
 static void on_session_exit(struct process *process, int exit_code, int signal)
@@ -126,24 +132,52 @@ static enum err read_command_environment(void *context, struct table_txn *txn)
                                 &read->variables, read->note);
 }
 
-static enum err open_command(struct tunnel_handler *handler, const struct tunnel_request *request,
-                             int *ret_fd, struct err_note *note)
+static enum err start_command(struct backup_sessions *sessions, struct backup_session model,
+                              struct bytes argument, int *ret_fd, struct err_note *note)
 {
-    static const char *const HEAD[] = {"/proc/self/exe", BACKUP_COMMAND_FLAG};
-    struct backup_sessions *sessions = CONTAINER_OF(handler, struct backup_sessions, commands);
+    const char *const head[] = {"/proc/self/exe",
+                                model.has_grant ? BACKUP_GRANTED_FLAG : BACKUP_COMMAND_FLAG};
     struct command_environment read = {.sessions = sessions, .note = note};
-    const bool is_backup = bytes_has_prefix(request->argument, BYTES_LITERAL("now\0"));
-    const struct backup_session model = {.tunnel = request->tunnel,
-                                         .manual_backup_ms = is_backup ? clk_wall_ms() : 0,
-                                         .is_command = true};
     TRY(require_level(sessions, note));
     enum err err = node_peek(sessions->controller->edge, 0, read_command_environment, &read);
     if (err == ERR_OK) {
-        err = start_session(sessions, model, build_argv(HEAD, COUNT_OF(HEAD), request->argument),
+        err = start_session(sessions, model, build_argv(head, COUNT_OF(head), argument),
                             read.variables.list, ret_fd, note);
     }
     buf_done(&read.variables.text);
     return err;
+}
+
+static enum err open_command(struct tunnel_handler *handler, const struct tunnel_request *request,
+                             int *ret_fd, struct err_note *note)
+{
+    const bool is_backup = bytes_has_prefix(request->argument, BYTES_LITERAL("now\0"));
+    const struct backup_session model = {.tunnel = request->tunnel,
+                                         .manual_backup_ms = is_backup ? clk_wall_ms() : 0,
+                                         .is_command = true};
+    return start_command(CONTAINER_OF(handler, struct backup_sessions, commands), model,
+                         request->argument, ret_fd, note);
+}
+
+/* Commands outlive their tunnels, so without a limit of their own, a project could take all the
+ * sessions that the cluster's backups need. */
+static enum err open_granted(struct tunnel_handler *handler, const struct tunnel_request *request,
+                             int *ret_fd, struct err_note *note)
+{
+    struct backup_sessions *sessions = CONTAINER_OF(handler, struct backup_sessions, granted);
+    const struct backup_session model = {
+        .tunnel = request->tunnel, .is_command = true, .has_grant = true};
+    size_t count = 0;
+    LIST_FOREACH_ENTRY (struct backup_session, session, &sessions->running, link) {
+        count += session->has_grant;
+    }
+    if (count >= BACKUP_GRANTED_SESSIONS_MAX) {
+        return err_note_set(note, ERR_FULL,
+                            "the node has reached its limit of %d backup commands for deploy "
+                            "tokens: try again when one has ended",
+                            BACKUP_GRANTED_SESSIONS_MAX);
+    }
+    return start_command(sessions, model, request->argument, ret_fd, note);
 }
 
 static enum err open_copies(struct tunnel_handler *handler, const struct tunnel_request *request,
@@ -169,18 +203,21 @@ void backup_sessions_open(struct backup_sessions *sessions, struct controller *c
 {
     *sessions =
         (struct backup_sessions){.commands = {.kind = BACKUP_COMMAND_TUNNEL, .open = open_command},
+                                 .granted = {.kind = TUNNEL_BACKUP_GRANTED, .open = open_granted},
                                  .copies = {.kind = BACKUP_COPIES_TUNNEL, .open = open_copies},
                                  .controller = controller,
                                  .cfg = cfg,
                                  .on_idle = on_idle};
     list_init(&sessions->running);
     tunnel_handler_add(cfg->tunnels, &sessions->commands);
+    tunnel_handler_add(cfg->tunnels, &sessions->granted);
     tunnel_handler_add(cfg->tunnels, &sessions->copies);
 }
 
 void backup_sessions_close(struct backup_sessions *sessions)
 {
     tunnel_handler_remove(sessions->cfg->tunnels, &sessions->commands);
+    tunnel_handler_remove(sessions->cfg->tunnels, &sessions->granted);
     tunnel_handler_remove(sessions->cfg->tunnels, &sessions->copies);
     LIST_FOREACH_ENTRY (struct backup_session, session, &sessions->running, link) {
         process_signal(&session->process, SIGKILL);

@@ -1,4 +1,5 @@
-/* Serves the tunnels BACKUP_COMMAND_TUNNEL and BACKUP_COPIES_TUNNEL (backup_record.h).
+/* Serves the tunnels BACKUP_COMMAND_TUNNEL, BACKUP_COPIES_TUNNEL (backup_record.h) and
+ * TUNNEL_BACKUP_GRANTED.
  *
  * Each tunnel leads to a child process of this program, which validates the arguments. The child
  * outlives its tunnel, so that a restore continues after its operator has disconnected. */
@@ -10,6 +11,7 @@
 
 struct backup_sessions {
     struct tunnel_handler commands;
+    struct tunnel_handler granted;
     struct tunnel_handler copies;
     struct controller *controller;
     const struct backup_scheduler_cfg *cfg;

@@ -26,6 +26,7 @@
 #define BACKUP_COPIES_TUNNEL  "backup-copies"
 /* The first arguments of the helper processes at both ends of those tunnels. */
 #define BACKUP_COMMAND_FLAG "--backup-command"
+#define BACKUP_GRANTED_FLAG "--backup-granted" /* for TUNNEL_BACKUP_GRANTED */
 #define BACKUP_COPIES_FLAG  "--backup-copies"
 #define BACKUP_RELAY_FLAG   "--backup-relay"
 /* The first argument of the process that archives the write-ahead logs. */

@@ -28,6 +28,12 @@ enum {
 
 /* A tunnel whose kind has this prefix leads to all data, and requires acl = write. */
 #define TUNNEL_BACKUP_PREFIX "backup-"
+/* The exception, which runs a verb of `flotilla backups` for any token that may deploy. Its prefix
+ * makes the API of an older node require acl = write. The client's argument begins with a list of
+ * volumes, separated by commas and ended by a zero byte. The API replaces that list with the
+ * *grant*: volume:NAME for each of those volumes that the token controls, and service:NAME for each
+ * service with volumes that it controls. */
+#define TUNNEL_BACKUP_GRANTED TUNNEL_BACKUP_PREFIX "granted"
 
 #define TUNNEL_WATCH_TIME CLK_S(4) /* how long the target node holds a TUNNEL_WATCH request */
 #define TUNNEL_SILENCE    CLK_S(15)

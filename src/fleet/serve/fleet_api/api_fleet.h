@@ -127,6 +127,9 @@ bool api_fleet_guard_restored(const struct web_ask *request, const struct fleet_
 /* Guards `exec` in the instance with this ID. */
 bool api_fleet_guard_instance(const struct web_ask *request, struct bytes id);
 bool api_fleet_guard_volume(const struct web_ask *request, struct bytes name);
+/* Appends the grant of TUNNEL_BACKUP_GRANTED for the list `volumes`. Denies an empty grant. */
+bool api_fleet_guard_backups(const struct web_ask *request, struct bytes volumes,
+                             struct buf *grant);
 bool api_fleet_guard_secret(const struct web_ask *request, struct bytes path);
 /* Guards the project of a service file, which may be empty, before the rest of the file. */
 bool api_fleet_guard_project(const struct web_ask *request, struct bytes project);

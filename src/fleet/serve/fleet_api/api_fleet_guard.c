@@ -15,6 +15,7 @@
 #include "manifest/manifest_volume.h"
 #include "project_scope/project_scope.h"
 #include "secret_store/secret_store.h"
+#include "text/text.h"
 
 #define ALL_NAMES BYTES_LITERAL("")
 
@@ -537,4 +538,82 @@ bool api_fleet_guard_release(const struct web_ask *request, const struct fleet_r
 {
     const struct release_data wanted = {*manifest, release->secrets};
     return reject_unless_passed(request, &(struct guard){.wanted = &wanted}, check_release);
+}
+
+/* ---- the grant of a backup command ----------------------------------------------------------- */
+
+struct grant_builder {
+    struct guard model;
+    bool is_restricted;
+    struct bytes volumes;
+    struct buf users; /* the names of the services with volumes, each before a comma */
+    size_t last_user; /* the offset of the last one */
+    struct buf *grant;
+};
+
+/* Appends KIND:NAME to the grant if the check, whose subject is in `guard`, passes. */
+static enum err grant_if_passed(struct grant_builder *builder, struct guard guard,
+                                node_peek_fn *check, const char *kind, struct bytes name)
+{
+    manifest_arena_init(&guard.arena);
+    const enum err err = builder->is_restricted ? check(&guard, guard.txn) : ERR_OK;
+    arena_done(&guard.arena);
+    return err == ERR_OK ? buf_printf(builder->grant, "%s:%.*s,", kind, BYTES_PRINT(name))
+                         : err_ignore(err, ERR_DENIED);
+}
+
+static enum err add_volume_user(void *context, const struct fleet_service_volume_claim *user)
+{
+    struct grant_builder *builder = context;
+    const struct bytes last = bytes_from(buf_bytes(&builder->users), builder->last_user);
+    if (last.len == user->service.len + 1 && bytes_has_prefix(last, user->service)) {
+        return ERR_OK;
+    }
+    builder->last_user = builder->users.len;
+    return buf_printf(&builder->users, "%.*s,", BYTES_PRINT(user->service));
+}
+
+/* A name that no volume has is left out, because a protected service could take it later. */
+static enum err build_grant(void *context, struct table_txn *txn)
+{
+    struct grant_builder *builder = context;
+    struct bytes list = builder->volumes;
+    struct guard guard = builder->model;
+    guard.txn = txn;
+    while (text_next_item(&list, &guard.volume)) {
+        if (manifest_validate_name(guard.volume) == NULL &&
+            fleet_find_volume_name(txn, guard.volume) == ERR_OK) {
+            TRY(grant_if_passed(builder, guard, check_volume, "volume", guard.volume));
+        }
+    }
+    TRY(builder->grant->len > 0 ? fleet_each_volume_user(txn, add_volume_user, builder)
+                                : ERR_DENIED);
+    guard.runs_input = true;
+    for (list = buf_bytes(&builder->users);
+         text_next_item(&list, &guard.service) && guard.service.len > 0;) {
+        TRY(grant_if_passed(builder, guard, check_action, "service", guard.service));
+    }
+    return ERR_OK;
+}
+
+bool api_fleet_guard_backups(const struct web_ask *request, struct bytes volumes, struct buf *grant)
+{
+    struct grant_builder builder = {.model = {.request = request,
+                                              .caller = web_caller(request->http),
+                                              .is_confined = web_is_confined_to_projects(request)},
+                                    .is_restricted = is_restricted(request),
+                                    .volumes = volumes,
+                                    .grant = grant};
+    if (!request->caught_up) {
+        web_catch_up(request);
+        return true;
+    }
+    buf_init(&builder.users, SIZE_MAX);
+    const enum err err = node_peek(request->frontend->web->edge, 0, build_grant, &builder);
+    buf_done(&builder.users);
+    if (err != ERR_OK) {
+        web_refuse(request->frontend, request->http, err,
+                   err == ERR_DENIED ? "Permission denied: the token controls no volume" : NULL);
+    }
+    return err != ERR_OK;
 }

@@ -9,6 +9,7 @@
  *
  * A client that disconnects during any of these requests closes the tunnel. */
 #include "audit/audit.h"
+#include "bytes/buf_local.h"
 #include "fleet_api/api_fleet.h"
 #include "node/node_ext.h"
 #include "process/process.h"
@@ -172,8 +173,39 @@ static void reject_unsent_request(const struct forwarded_tunnel_request *own, en
                own->node, why);
 }
 
-/* Guards what the tunnel leads to. Returns true if the request must not be forwarded now. */
-static bool guard_tunnel_target(const struct web_ask *request, struct bytes kind)
+static void audit_args(const struct web_ask *request, struct bytes args)
+{
+    uint8_t line[256];
+    const size_t len = min_u64(args.len, sizeof(line));
+    for (size_t i = 0; i < len; i++) {
+        line[i] = args.data[i] != 0 ? args.data[i] : ' ';
+    }
+    audit_set_detail(request->http, text_trim(bytes_of(line, len)));
+}
+
+/* Writes the argument that the target node gets, in which the grant replaces the first word. */
+static bool guard_granted_command(const struct web_ask *request, struct buf *rewritten)
+{
+    const struct bytes argument = request->http->body;
+    const size_t len = bytes_find(argument, 0);
+    audit_args(request, bytes_from(argument, len));
+    if (len == argument.len || argument.len > TUNNEL_REQUEST_MAX) {
+        web_refuse(request->frontend, request->http, ERR_BAD_INPUT,
+                   "expected a list of volumes and a command, of at most %d bytes",
+                   TUNNEL_REQUEST_MAX);
+        return true;
+    }
+    if (api_fleet_guard_backups(request, bytes_of(argument.data, len), rewritten)) {
+        return true;
+    }
+    CHECK_OK(buf_append(rewritten, bytes_from(argument, len)));
+    return false;
+}
+
+/* Guards what the tunnel leads to. Returns true if the request must not be forwarded now. If
+ * `rewritten` gets any bytes, they replace the request's body. */
+static bool guard_tunnel_target(const struct web_ask *request, struct bytes kind,
+                                struct buf *rewritten)
 {
     const struct bytes argument = request->http->body;
     if (bytes_eq_str(kind, EXEC_TUNNEL_KIND) || bytes_eq_str(kind, PORT_TUNNEL_KIND)) {
@@ -182,13 +214,11 @@ static bool guard_tunnel_target(const struct web_ask *request, struct bytes kind
         audit_set_detail(request->http, id);
         return api_fleet_guard_instance(request, id);
     }
+    if (bytes_eq_str(kind, TUNNEL_BACKUP_GRANTED)) {
+        return guard_granted_command(request, rewritten);
+    }
     if (bytes_has_prefix(kind, BYTES_LITERAL(TUNNEL_BACKUP_PREFIX))) {
-        uint8_t line[256];
-        const size_t len = min_u64(argument.len, sizeof(line));
-        for (size_t i = 0; i < len; i++) {
-            line[i] = argument.data[i] != 0 ? argument.data[i] : ' ';
-        }
-        audit_set_detail(request->http, text_trim(bytes_of(line, len)));
+        audit_args(request, argument);
         if (web_refuse_access(request, ACCESS_ACL, ACCESS_WRITE, BYTES_LITERAL(""))) {
             return true;
         }
@@ -232,16 +262,17 @@ void api_tunnel_forward(const struct web_ask *request)
                           "nothing has been deployed yet: " WEB_AS_OWNER);
         return;
     }
+    BUF_LOCAL(rewritten, SIZE_MAX);
     if (own->verb != TUNNEL_OPEN) {
         audit_omit_request(request->http);
-    } else if (guard_tunnel_target(request, kind)) {
+    } else if (guard_tunnel_target(request, kind, &rewritten)) {
         return;
     }
     const size_t max = own->verb == TUNNEL_WRITE ? TUNNEL_PIECE_MAX : TUNNEL_REQUEST_MAX;
+    const struct bytes body = rewritten.len > 0 ? buf_bytes(&rewritten) : request->http->body;
     add_pending_request(own);
-    const enum err err = request->http->body.len > max
-                             ? ERR_TOO_LARGE
-                             : send_to_target(own, own->verb, kind, request->http->body);
+    const enum err err =
+        request->http->body.len > max ? ERR_TOO_LARGE : send_to_target(own, own->verb, kind, body);
     if (err == ERR_OK) {
         await_target_response(own);
     } else {
