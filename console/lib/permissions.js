@@ -15,6 +15,8 @@ export const write = permission('write');
 /* For every name that starts with `name`, and for at least one such name. */
 export const writeAll = permission('write', 'all');
 export const writeAny = permission('write', 'any');
+/* fleet:write, or else write access to the project: to any project if that is undefined, and to none if it is null. */
+export const deploy = project => [{ ...write('fleet')[0], or: (project === undefined ? writeAny('project', '') : write('project', project))[0] }];
 
 let results = new Map(); /* a permission as JSON -> whether the token has it */
 let drawn = new Set(); /* the permissions of the view that is being drawn */
@@ -52,8 +54,9 @@ function describe({ resource, access, name, match }) {
 
 /* Returns the sentence that says why the user may not use an action, or null. Call it from a view. */
 export function denialOf(needs = []) {
-  for (const need of needs) drawn.add(JSON.stringify(need));
-  const missing = needs.filter(need => results.get(JSON.stringify(need)) === false).map(describe).join(', ');
+  const keysOf = ({ or, ...need }) => [need, or].filter(Boolean).map(one => JSON.stringify(one));
+  for (const key of needs.flatMap(keysOf)) drawn.add(key);
+  const missing = needs.filter(need => keysOf(need).every(key => results.get(key) === false)).map(describe).join(', ');
   if (!missing) return null;
   if (!hasAcls()) return t`This action requires ${missing}, which a browser does not have while ACLs are disabled.`;
   return token() ? t`This action requires ${missing}, which your token does not have.` : t`This action requires ${missing}. Sign in with a token that has it.`;

@@ -6,6 +6,7 @@ import { t } from '../lib/i18n.js';
 import { ago, badge, card, empty, heading, link, show } from '../lib/parts.js';
 import { write } from '../lib/permissions.js';
 import { table } from '../lib/table.js';
+import { backUpNowButton, backupButtons } from './volumes_backups.js';
 
 const STATES = {
   ready: ['ok', t`ready`], detached: ['warn', t`detached`], creating: ['busy', t`creating`], copying: ['busy', t`copying`],
@@ -28,8 +29,8 @@ const lastBackup = ({ backup }) => {
   ];
 };
 
-const backupAction = ({ name }) => ({
-  title: t`Back up volume ${name}`, about: t`Run this command where you want to keep the archive. The command stops the volume’s services during the backup.`,
+const exportAction = ({ name }) => ({
+  title: t`Export volume ${name}`, about: t`Run this command where you want to keep the archive. The command stops the volume’s services during the backup.`,
   command: ['volume', 'backup', name, `${name}.tar`, '--stop'],
 });
 
@@ -42,7 +43,10 @@ const deleteAction = ({ name, service }) => ({
 export default function (page) {
   const source = page.watch('/v1/fleet/volumes?stale', { topics: ['fleet', 'cluster'] });
   return () => [
-    heading(t`Volumes`, { about: t`A volume is a directory on one node. Volumes are not replicated, so each one needs a backup.` }),
+    heading(t`Volumes`, {
+      about: t`A volume is a directory on one node. Volumes are not replicated, so each one needs a backup.`,
+      actions: source.data?.volumes.length > 0 && backUpNowButton({ page, listing: source.data }),
+    }),
     card(null, show(source, ({ volumes, anonymous_volumes: anonymous = [] }) => table(page, {
       label: 'volumes', rows: [...volumes, ...anonymous], key: row => row.name, filter: row => [row.name, row.node, ...row.services.map(one => one.name)].join(' '),
       empty: empty(t`No volumes yet. To create a volume, add "volumes: [NAME]" to a service file and deploy it.`),
@@ -53,8 +57,10 @@ export default function (page) {
         { name: 'Services', cell: users },
         { name: 'Last backup', cell: lastBackup, sort: row => row.backup?.time ?? '' },
         { name: 'Created', wide: true, cell: row => row.made && ago(row.made), sort: row => row.made ?? '' },
-        { name: 'Actions', unnamed: true, class: 'actions', cell: row =>
-          [actionButton(t`Back up`, backupAction(row), 'small'), actionButton(t`Delete`, deleteAction(row), 'small')] },
+        { name: 'Actions', unnamed: true, class: 'actions', cell: row => [
+          !row.path && backupButtons({ page, listing: source.data }, row),
+          actionButton(t`Export`, exportAction(row), 'small'), actionButton(t`Delete`, deleteAction(row), 'small'),
+        ] },
       ],
     }))),
   ];

@@ -14,8 +14,10 @@ import sys
 from typing import Any
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / "lib"))
+import browser  # noqa: E402
 import limits  # noqa: E402
 import rig  # noqa: E402
+from console_rig import Tab  # noqa: E402
 from fleet_rig import AT_ONCE  # noqa: E402
 from rig import check, wait_until  # noqa: E402
 from secured_node import SecuredNode  # noqa: E402
@@ -75,8 +77,9 @@ def a_backup_reports_only_the_projects_volumes() -> None:
     output = backups("now")
     stored = re.search(r"volume shop-rows: stored in backup (\w+)", output)
     check(stored is not None and "books" not in output, output)
+    developer["backup"] = stored[1] if stored else ""
     listing = backups("list")
-    check(stored is not None and stored[1] in listing and "shop-rows" in listing and "books" not in listing, listing)
+    check(developer["backup"] in listing and "shop-rows" in listing and "books" not in listing, listing)
     check("volume shop-media: passed" in backups("verify files"), "the volume was not verified")
 
 
@@ -86,6 +89,32 @@ def a_database_is_restored_and_the_restore_is_undone() -> None:
     check("second" in shell("db", "cat $VOLUME_ROWS/row"), "the dump was not loaded")
     backups("undo shop/db")
     check("third" in shell("db", "cat $VOLUME_ROWS/row"), "the restore was not undone")
+
+
+def the_console_has_the_same_operations() -> str | None:
+    def submit(button: str, error: str = "") -> None:
+        tab.click(button)
+        tab.click("", within="dialog [type=submit]")
+        wait_until(f"{button} ends", lambda: tab.js("!document.querySelector('dialog') || !!document.querySelector('dialog [role=alert]')"), 180, 0.1)
+        shown = tab.text("dialog") or ""
+        check(error in shown if error else not shown, f"{button}: {shown}")
+
+    if not browser.PROGRAM:
+        return "needs chromium"
+    with Tab() as tab:
+        tab.origin = f"http://127.0.0.1:{site.fleet.any().http}"
+        tab.screen()
+        tab.use_token(developer["token"])
+        tab.open("/ui/volumes")
+        submit("Back up now")
+        submit("Verify the backup of shop-media")
+        shell("db", "echo fourth >$VOLUME_ROWS/row")
+        submit("Restore volume shop-rows")
+        check("third" in shell("db", "cat $VOLUME_ROWS/row"), "the dump was not loaded")
+        submit("Undo the restore of shop-rows")
+        check("fourth" in shell("db", "cat $VOLUME_ROWS/row"), "the restore was not undone")
+        submit("Restore volume shop-media", "does not control the service ledger")
+    return None
 
 
 def nothing_of_another_project_or_of_the_cluster_is_reached() -> None:
@@ -121,12 +150,11 @@ def a_reused_name_does_not_lead_to_the_earlier_owners_data() -> None:
 
 
 def a_recreated_volume_gets_its_own_projects_backup() -> None:
-    backup = volumes()["shop-rows"]["backup"]["id"]
     site.run("remove", "shop/db")
     wait_until("the volume is unused", lambda: not volumes()["shop-rows"]["services"], 60)
     site.run("volume", "rm", "shop-rows")
     site.deploy("db", {**WORKER, "project": "shop", "volumes": "rows", "backup": DUMP})
-    backups(f"restore shop/db --backup {backup}")
+    backups(f"restore shop/db --backup {developer['backup']}")
     check("second" in shell("db", "cat $VOLUME_ROWS/row"), "the dump was not loaded")
 
 
@@ -145,7 +173,7 @@ if __name__ == "__main__":
     with site:
         set_up()
         status = rig.run_cases([
-            a_backup_reports_only_the_projects_volumes, a_database_is_restored_and_the_restore_is_undone,
+            a_backup_reports_only_the_projects_volumes, a_database_is_restored_and_the_restore_is_undone, the_console_has_the_same_operations,
             nothing_of_another_project_or_of_the_cluster_is_reached, a_reused_name_does_not_lead_to_the_earlier_owners_data,
             a_recreated_volume_gets_its_own_projects_backup, waiting_commands_do_not_take_all_sessions])
     sys.exit(status)
