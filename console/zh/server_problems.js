@@ -256,9 +256,9 @@ export const step = {
   'Run "flotilla certificate ls", and check that the CA can reach the gateway.': '运行“flotilla certificate ls”，并确认 CA 能访问网关。',
   'Give all nodes the same cluster secret, or set the certificate again.': '为所有节点配置相同的集群密钥，或重新设置证书。',
   'Install a new certificate at that path, and send SIGHUP to the server.': '将新证书放到该路径，然后向服务器发送 SIGHUP。',
-  'Run "flotilla offsite status". The cluster tries again within an hour, or at once after "flotilla backups schedule".':
-    '运行“flotilla offsite status”。集群会在一小时内重试，运行“flotilla backups schedule”可立即重试。',
-  'Run "flotilla offsite status".': '运行“flotilla offsite status”。',
+  'Run "flotilla backups status". The cluster tries again within an hour, or at once after "flotilla backups schedule".':
+    '运行“flotilla backups status”。集群会在一小时内重试，运行“flotilla backups schedule”可立即重试。',
+  'Run "flotilla backups status".': '运行“flotilla backups status”。',
   'Run "flotilla backups now", or set "backup.skip" in the service file.': '运行“flotilla backups now”，或在服务文件中设置 backup.skip。',
   'Set "backup.dump" or "backup.prepare" in the service file, and run "flotilla backups now" while the service runs.': '在服务文件中设置 backup.dump 或 backup.prepare，并在服务运行时执行 flotilla backups now。',
   'Run "flotilla backups now" while another node is reachable.': '在其他节点可达时运行“flotilla backups now”。',

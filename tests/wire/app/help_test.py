@@ -93,6 +93,13 @@ def help_is_short_and_leads_to_everything():
         check(expected in WORLD.run("help", *command_line.split()).stdout, f"help {command_line} does not say {expected}")
 
 
+def older_backup_commands_work_but_are_not_listed() -> None:
+    listed = WORLD.run("help").stdout + WORLD.run("help", "all").stdout + " ".join(WORLD.offers("flotilla ") + WORLD.offers("flotilla help "))
+    check("offsite" not in listed and "backups init" in listed and "backups restore-cluster" in listed, listed)
+    for args in (["offsite", "--help"], ["help", "offsite"], ["offsite", "restore-volume", "--help"]):
+        check("offsite restore-volume" in WORLD.run(*args).stdout, args)
+
+
 def the_help_of_service_files_is_plain_text_and_has_the_real_defaults():
     def flatten(value, key):
         return [pair for name in value for pair in flatten(value[name], [*key, name])] if isinstance(value, dict) else [(".".join(key), value)]
@@ -395,7 +402,8 @@ def a_missing_or_wrong_token_says_how_to_show_one():
     wait_until("completion shows the token of the line", lambda: WORLD.offers("flotilla service --token-file root.token or") == ["orders"])
 
 
-CASES = [help_is_short_and_leads_to_everything, the_help_of_service_files_is_plain_text_and_has_the_real_defaults,
+CASES = [help_is_short_and_leads_to_everything, older_backup_commands_work_but_are_not_listed,
+         the_help_of_service_files_is_plain_text_and_has_the_real_defaults,
          reasons_and_variables_of_the_source_are_explained, man_pages_are_clean_and_print_what_the_help_says,
          bash_completes, zsh_completes, fish_completes, completion_queries_the_node_on_the_command_line_and_works_without_one,
          global_flags_may_precede_the_command, version_prints_the_commit,

@@ -36,12 +36,10 @@ WITHOUT_TOKEN = {"cluster up", "cluster upgrade", "cluster replace", "cluster re
                  "dev", "dev cut", "dev heal", "install", "server", "upgrade", "version", "init", "add", "doctor", "invite", "join", "secret new",
                  "secret init", "secret rotate", "access init", "snapshot inspect", "recover", "wal dump", "consul agent", "consul validate",
                  "import compose", "modernize", "consul version", "zookeeper", "nats-server", "help", "completion bash", "completion zsh", "completion fish",
-                 "completion next", "snapshot verify", "offsite init", "offsite list", "offsite verify", "offsite restore",
+                 "completion next", "snapshot verify",
                  "context ls", "context use", "context add", "context rm", "context import"}
 # context_test.py and connect_test.py run these.
 WITH_CONTEXT = {"context export", "connect"}
-# These and the verbs of `backups` need a restic repository. offsite_test.py has one, in a cluster that requires tokens.
-WITH_REPOSITORY = {"offsite backup", "offsite schedule", "offsite unschedule", "offsite status"}
 
 # In order. "=> WORDS": the command gets past the access check, and ends with these words or keeps running after them.
 COMMANDS = f"""
@@ -282,7 +280,8 @@ def dev_comes_up_again_after_access_init() -> None:
 def every_command_is_listed() -> None:
     names = set(re.findall(r"^  ([a-z-]+(?: [a-z-]+)*)  ", run("help", "all"), re.MULTILINE))
     tried = {max((name for name in names if f"{line} ".startswith(f"{name} ")), key=len) for line in COMMANDS}
-    listed = tried | WITHOUT_TOKEN | WITH_CONTEXT | WITH_REPOSITORY | {name for name in names if name.startswith("backups ")}
+    # The verbs of `backups` need a restic repository. offsite_test.py and project_token_test.py run them with tokens.
+    listed = tried | WITHOUT_TOKEN | WITH_CONTEXT | {name for name in names if name.startswith("backups ")}
     check(names == listed, names ^ listed)
 
 

@@ -165,7 +165,7 @@ static const char TEXT[] =
     "keys, znodes, services, routes, settings and streams, but no logs, and it is not encrypted. You\n"
     "can restore it into a running cluster or start a new cluster from it. A node with a corrupt disk\n"
     "is repaired automatically by the other nodes. Use flotilla recover only when quorum is\n"
-    "permanently lost.\n"
+    "permanently lost. For backups that include volumes and databases, see flotilla help backups.\n"
     "  flotilla snapshot save backup.snap\n"
     "  flotilla backup /mnt/backups          write a dated backup and keep the newest ones\n"
     "  flotilla snapshot verify /mnt/backups  test the newest backup without starting anything\n"

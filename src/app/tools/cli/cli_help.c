@@ -136,7 +136,7 @@ static const struct cli_topic *find_topic(int argc, char **argv)
     if (strcmp(name, "moving") == 0) { /* the released name of this topic */
         return &CLI_AREA_MIGRATION;
     }
-    for (size_t i = 0; argc <= 2 && (topic = cli_topic_at(i)) != NULL; i++) {
+    for (size_t i = 0; argc <= 2 && (topic = cli_any_topic_at(i)) != NULL; i++) {
         if (text_same_name(bytes_of_str(name), bytes_of_str(topic->name))) {
             break;
         }

@@ -29,7 +29,8 @@
 
 enum {
     REASONS_MAX = 256,
-    INTERCHANGEABLE_GROUPS = 2
+    INTERCHANGEABLE_GROUPS = 2,
+    UNLISTED_TOPICS = 1
 };
 
 /* clang-format off */
@@ -54,11 +55,12 @@ static const struct cli_table *const TABLES[] = {
     &UI_CLI, &SERVERS_CLI,
 };
 
-/* The order of the topics in the help. */
+/* The order of the topics in the help. The last UNLISTED_TOPICS have older commands, which work
+ * and have their own help, but appear in no overview, man page or completion. */
 static const char *const TOPICS[] = {
     "start", "node", "cluster", "contexts", "deploy", "service-file", "volumes", "services", "gateway", "queue", "logs",
-    "keys", "tokens", "backups", "backup", "offsite", "migration", "shell", "console", "ports", "environment", "exit-codes",
-    "reasons",
+    "keys", "tokens", "backups", "backup", "migration", "shell", "console", "ports", "environment", "exit-codes",
+    "reasons", "offsite",
 };
 
 /* Groups of synonymous subcommand names. The words in each of the first INTERCHANGEABLE_GROUPS groups
@@ -86,7 +88,7 @@ static const struct cli_topic *find_topic_in_table(const struct cli_table *table
     return NULL;
 }
 
-const struct cli_topic *cli_topic_at(size_t number)
+const struct cli_topic *cli_any_topic_at(size_t number)
 {
     for (size_t i = 0; number < COUNT_OF(TOPICS) && i < COUNT_OF(TABLES); i++) {
         const struct cli_topic *topic = find_topic_in_table(TABLES[i], TOPICS[number]);
@@ -95,6 +97,22 @@ const struct cli_topic *cli_topic_at(size_t number)
         }
     }
     return NULL;
+}
+
+const struct cli_topic *cli_topic_at(size_t number)
+{
+    return number < COUNT_OF(TOPICS) - UNLISTED_TOPICS ? cli_any_topic_at(number) : NULL;
+}
+
+/* The commands of an unlisted topic begin with its name. */
+static bool is_unlisted(struct bytes first_word)
+{
+    for (size_t i = COUNT_OF(TOPICS) - UNLISTED_TOPICS; i < COUNT_OF(TOPICS); i++) {
+        if (bytes_eq_str(first_word, TOPICS[i])) {
+            return true;
+        }
+    }
+    return false;
 }
 
 void cli_list_commands(const struct cli_topic *topic, struct cli_command_list *ret_list)
@@ -266,7 +284,7 @@ struct bytes cli_next_word(const char *family, size_t *next)
                !bytes_eq(cli_subcommand_after_prefix(all.at[first], family), word)) {
             first++;
         }
-        if (word.len > 0 && first == *next) {
+        if (word.len > 0 && first == *next && (family[0] != '\0' || !is_unlisted(word))) {
             ++*next;
             return word;
         }

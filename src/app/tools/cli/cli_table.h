@@ -38,6 +38,8 @@ void cli_list_commands(const struct cli_topic *topic, struct cli_command_list *r
 const struct cli_table *cli_table_at(size_t number);
 const struct cli_topic *cli_topic_at(size_t number);
 const struct cli_command *cli_command_at(size_t number);
+/* Like cli_topic_at, but the unlisted topics of older commands follow the others. */
+const struct cli_topic *cli_any_topic_at(size_t number);
 /* Returns the table that defines `command`. */
 const struct cli_table *cli_table_of(const struct cli_command *command);
 /* Like error_help_at and error_help_find, but these also cover the reason codes of all
@@ -56,7 +58,7 @@ int cli_find_family(int argc, char **argv, char ret_family[CLI_NAME_MAX]);
  * the name does not start with that prefix. */
 struct bytes cli_subcommand_after_prefix(const struct cli_command *command, const char *family);
 /* Iterates over the distinct words that follow the prefix `family` in command names. Set `*next` to
- * 0 before the first call. Returns empty bytes at the end. */
+ * 0 before the first call. Returns empty bytes at the end. Skips the unlisted families. */
 struct bytes cli_next_word(const char *family, size_t *next);
 /* Suggests the command or command family that the user probably meant by the unknown words in
  * `argv`. Returns false if no name is similar enough. */

@@ -21,7 +21,7 @@
 
 static const struct flag FLAGS_UP[] = {
     {"alerts", FLAG_TEXT, "URL", "Webhook, chat or Alertmanager URL that receives alerts, or @FILE", AT(alerts)},
-    {"backup", FLAG_TEXT, "REPOSITORY", "Location for nightly off-site backups, with credentials as for flotilla offsite init; with --restore, also the ID of a backup", AT(backup)},
+    {"backup", FLAG_TEXT, "REPOSITORY", "Location for nightly off-site backups, with credentials as for flotilla backups init; with --restore, also the ID of a backup", AT(backup)},
     {"backup-ssh-key", FLAG_TEXT, "FILE", "Private key for an SFTP repository", AT(ssh_key)},
     {"backup-known-hosts", FLAG_TEXT, "FILE", "Host keys of the SFTP server", AT(known_hosts)},
     {"restore", FLAG_TEXT, "KEYFILE", "Restore a lost cluster on these machines, from the newest off-site backup", AT(restore)},

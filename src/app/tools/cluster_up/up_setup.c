@@ -59,7 +59,7 @@ static int read_restore_options(struct up *up)
                ? cli_file_failed(up->work.call, options->restore,
                                  "the file is not the key file of a backup repository",
                                  "specify the file that flotilla cluster up --backup or flotilla "
-                                 "offsite init has written")
+                                 "backups init has written")
                : CLIENT_OK;
 }
 

@@ -1,4 +1,5 @@
-/* Defines the `flotilla offsite` commands. */
+/* Defines the `flotilla backups` commands that need no cluster, and the older `flotilla offsite`
+ * commands, which the help does not list. */
 #include "offsite_cli/offsite_cli.h"
 
 #include "local_node/local_node.h"
@@ -64,12 +65,37 @@ static const struct flag FLAGS_RESTORE_VOLUME[] = {
     {"node", FLAG_TEXT, "NODE", "Restore on this node (default: the volume's node)", AT(node)},
     FLAG_BACKUP, FLAG_WAIT, CLI_FLAG_YES, FLAG_SECRET, FLAG_CONNECTION};
 
+static const char ABOUT_INIT[] =
+    "LOCATION begins with sftp:, s3:, b2:, azure: or rest:, as for restic, or is an absolute path.\n"
+    "Credentials are taken from restic's variables, such as AWS_ACCESS_KEY_ID, or RESTIC_REST_USERNAME\n"
+    "and RESTIC_REST_PASSWORD. To use an existing repository, set RESTIC_PASSWORD. Keep a copy of FILE\n"
+    "outside the cluster.\n";
+static const char ABOUT_RESTORE[] =
+    "Run it as root. It restores the state, starts the server, prints the command with which other\n"
+    "machines join, restores the volumes, and starts the services and jobs. After a failure, run it\n"
+    "again to resume. Asks for confirmation on a terminal. flotilla cluster up --restore does all this\n"
+    "from your own computer, and also secures the machines.\n";
+
+static const struct cli_command BACKUPS_COMMANDS[] = {
+    {"backups init", "FILE LOCATION", "Create an off-site repository, and write its key file",
+     ABOUT_INIT,
+     "  flotilla backups init backup.key sftp:backup@vault:shop --ssh-key key --known-hosts hosts\n"
+     "  flotilla backups init backup.key s3:s3.amazonaws.com/shop-backups\n",
+     FLAGS_OF(FLAGS_INIT), LOCAL_ACTION(run_init, 2, 2)},
+    {"backups check", "FILE", "Compare the checksums of an off-site backup, without a cluster",
+     "FILE is the repository's key file. The command downloads the whole backup, starts nothing, and\n"
+     "changes nothing in the repository. flotilla backups verify also loads the dumps.\n",
+     "  flotilla backups check backup.key\n",
+     FLAGS_OF(FLAGS_VERIFY), LOCAL_ACTION(run_verify, 1, 1)},
+    {"backups restore-cluster", "FILE", "Restore a lost cluster from its key file, starting on this empty machine",
+     ABOUT_RESTORE,
+     "  flotilla backups restore-cluster backup.key --nodes 3\n",
+     FLAGS_OF(FLAGS_RESTORE), LOCAL_ACTION(run_restore, 1, 1)},
+};
+
 static const struct cli_command COMMANDS[] = {
     {"offsite init", "FILE LOCATION", "Create a repository, and write its password and credentials to a file",
-     "LOCATION begins with sftp:, s3:, b2:, azure: or rest:, as for restic, or is an absolute path.\n"
-     "Credentials are taken from restic's variables, such as AWS_ACCESS_KEY_ID, or RESTIC_REST_USERNAME\n"
-     "and RESTIC_REST_PASSWORD. To use an existing repository, set RESTIC_PASSWORD. Keep a copy of FILE\n"
-     "outside the cluster.\n",
+     ABOUT_INIT,
      "  flotilla offsite init backup.key sftp:backup@vault:shop --ssh-key key --known-hosts hosts\n"
      "  flotilla offsite init backup.key s3:s3.amazonaws.com/shop-backups\n",
      FLAGS_OF(FLAGS_INIT), LOCAL_ACTION(run_init, 2, 2)},
@@ -99,10 +125,7 @@ static const struct cli_command COMMANDS[] = {
      "  flotilla offsite verify backup.key\n",
      FLAGS_OF(FLAGS_VERIFY), LOCAL_ACTION(run_verify, 1, 1)},
     {"offsite restore", "FILE", "Restore a lost cluster, starting on this empty machine",
-     "Run it as root. It restores the state, starts the server, prints the command with which other\n"
-     "machines join, restores the volumes, and starts the services and jobs. After a failure, run it\n"
-     "again to resume. Asks for confirmation on a terminal. flotilla cluster up --restore does all this\n"
-     "from your own computer, and also secures the machines.\n",
+     ABOUT_RESTORE,
      "  flotilla offsite restore backup.key --nodes 3\n",
      FLAGS_OF(FLAGS_RESTORE), LOCAL_ACTION(run_restore, 1, 1)},
     {"offsite restore-volume", "FILE VOLUME...", "Restore volumes from the newest backup, on any node",
@@ -114,7 +137,10 @@ static const struct cli_command COMMANDS[] = {
      FLAGS_OF(FLAGS_RESTORE_VOLUME), CLI_PRIVILEGED_ACTION(run_restore_volumes, 2, FLAGS_ANY_COUNT)},
 };
 
+static const struct cli_topic BACKUPS_TOPIC = {"backups", CLI_ROWS(BACKUPS_COMMANDS)};
+
 static const struct cli_topic TOPIC = {"offsite", "Off-site backups",
+    "These older commands keep working. For the current ones, see flotilla help backups.\n"
     "An off-site backup has everything that brings a cluster back: the state, streams, release archives,\n"
     "images, volumes and the cluster secret. The program restic stores it encrypted and incrementally.\n"
     "FILE has the repository's password and credentials. It is the one thing that you must keep outside\n"
@@ -122,7 +148,7 @@ static const struct cli_topic TOPIC = {"offsite", "Off-site backups",
     CLI_ROWS(COMMANDS)};
 
 const struct cli_table OFFSITE_CLI = {
-    .topics = {&TOPIC},
+    .topics = {&BACKUPS_TOPIC, &TOPIC},
     CLI_OPTIONS(offsite_options, .config = LOCAL_NODE_SETTINGS, .nodes = 1, .wait_s = 900, .idle_timeout_s = 3600, .is_offsite_command = true)};
 
 /* clang-format on */

@@ -32,7 +32,7 @@ static enum err read_schedule(struct secret_manager *secrets, struct table_txn *
     if (cron_validation_error(json_member_text(schedule, "schedule")) != NULL) {
         json_decref(schedule);
         return err_note_set(note, ERR_BAD_INPUT,
-                            "the schedule is invalid: run flotilla offsite schedule again");
+                            "the schedule is invalid: run flotilla backups schedule again");
     }
     *ret_schedule = schedule;
     return ERR_OK;

@@ -406,12 +406,12 @@
     X(PROBLEM_BACKUP_FAILED, "backup_failed", CLUSTER, WARNING, 0, 0,                              \
       "The last off-site backup has failed",                                                       \
       "{detail} (last success: {succeeded})",                                                      \
-      "Run \"flotilla offsite status\". The cluster tries again within an hour, or at once after " \
+      "Run \"flotilla backups status\". The cluster tries again within an hour, or at once after " \
       "\"flotilla backups schedule\".")                                                            \
     X(PROBLEM_BACKUP_OVERDUE, "backup_overdue", CLUSTER, CRITICAL, 0, AFTER_QUORUM,                \
       "The off-site backup is {late_ms} overdue",                                                  \
       "No backup has succeeded since the scheduled time (last success: {succeeded}).",             \
-      "Run \"flotilla offsite status\".")                                                          \
+      "Run \"flotilla backups status\".")                                                          \
     X(PROBLEM_VOLUME_NOT_BACKED_UP, "volume_not_backed_up", CLUSTER, WARNING, 600, AFTER_QUORUM,   \
       "Volume {part} has no recent backup",                                                        \
       "The loss of one disk would lose its data (last backup: {succeeded}).",                      \

@@ -111,8 +111,8 @@ static void every_topic_and_command_of_every_table_is_in_the_help(void **state)
             assert_true(topic->count == 0 || cli_table_of(topic->commands) == table);
         }
     }
-    assert_non_null(cli_topic_at(topics - 1));
-    assert_null(cli_topic_at(topics));
+    assert_non_null(cli_any_topic_at(topics - 1));
+    assert_null(cli_any_topic_at(topics));
     assert_non_null(cli_command_at(commands - 1));
     assert_null(cli_command_at(commands));
 }
