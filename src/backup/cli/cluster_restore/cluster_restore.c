@@ -177,7 +177,8 @@ static int start_node_and_authenticate(const struct cluster_restore *r)
                                     false);
     invite.output = o->options->nodes > 1 ? STDOUT_FILENO : 0;
     if (offsite_run_child(o, &invite) != CLIENT_OK) {
-        return client_next(CLIENT_FAILED, "flotilla offsite restore also accepts --peer-listen");
+        return client_next(CLIENT_FAILED,
+                           "flotilla backups restore-cluster also accepts --peer-listen");
     }
     CLIENT_TRY(
         offsite_poll_api_until(o, "the server to start", "/v1/flotilla/status", has_leader, NULL));
@@ -464,8 +465,8 @@ static int skip_services_missing_anonymous_data(const struct cluster_restore *r,
         }
         if (!is_part_needed(r, part)) {
             (void)client_fail(o->client, CLIENT_OK,
-                              "warning: %s starts without the data in %s; flotilla offsite "
-                              "restore-volume can restore that data from the volume %s",
+                              "warning: %s starts without the data in %s; flotilla backups "
+                              "restore can restore that data from the volume %s",
                               client_text(part, "owner"), client_text(part, "path"), name);
         } else if (is_step_done(
                        r, offsite_sprintf(o, "volume %s", offsite_restored_name(o, name, part)))) {
@@ -524,7 +525,7 @@ static int resume_schedule(const struct cluster_restore *r)
             r->o, json_pack("{s:s}", "repository", BACKUP_CLUSTER_LOCATION));
         return offsite_put_schedule(r->o, schedule);
     }
-    offsite_print("No backups are scheduled: run flotilla offsite schedule FILE.");
+    offsite_print("No backups are scheduled: run flotilla backups schedule --key FILE.");
     return CLIENT_OK;
 }
 
@@ -641,7 +642,7 @@ static int open_journal(struct cluster_restore *r)
     CLIENT_TRY(read_index(r, id, true));
     offsite_print("Backup %s is from %s.\n"
                   "The restore starts its services and jobs, so the old cluster must be gone. To "
-                  "test a backup, use flotilla offsite verify.",
+                  "test a backup, use flotilla backups check.",
                   client_text(r->index, "id"),
                   offsite_format_age(o, client_text(r->index, "time")));
     if (cli_fleet_field_is_truthy(r->index, "failed")) {

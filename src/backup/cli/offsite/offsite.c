@@ -106,7 +106,7 @@ int offsite_put_schedule(struct offsite_command_context *o, json_t *settings)
         return CLIENT_OK;
     }
     offsite_print("The cluster takes a backup now, and then on the schedule \"%s\" (UTC). It keeps "
-                  "%u backups. See flotilla offsite status.",
+                  "%u backups. See flotilla backups status.",
                   client_text(value, "schedule"), cli_fleet_uint_field(value, "keep"));
     return CLIENT_OK;
 }
@@ -243,7 +243,7 @@ int offsite_print_status(const struct cli_work *work, const json_t *status)
     char age[TEXT_DURATION_MAX];
     (void)work;
     if (!json_member_is_true(status, "scheduled")) {
-        offsite_print("No off-site backups are scheduled; see flotilla help offsite.");
+        offsite_print("No off-site backups are scheduled; see flotilla help backups.");
         return CLIENT_OK;
     }
     offsite_print("Repository:    %s", client_text(status, "repository"));

@@ -76,7 +76,7 @@ static int add_cluster_secret(struct backup_run *run)
         return client_next(
             CLIENT_FAILED,
             "a complete backup includes the cluster secret: specify "
-            "its file with --secret-file, run this on a node, or use flotilla offsite schedule");
+            "its file with --secret-file, run this on a node, or use flotilla backups schedule");
     }
     return CLIENT_OK;
 }

@@ -151,7 +151,7 @@ static int validate_credentials(const struct offsite_command_context *o)
         if (client_text(credentials, required[i])[0] == '\0') {
             return client_fail(o->client, CLIENT_FAILED,
                                "this kind of repository requires %s: set that variable for "
-                               "flotilla offsite init",
+                               "flotilla backups init",
                                required[i]);
         }
     }
@@ -189,7 +189,7 @@ static int validate_repository(const struct offsite_command_context *o)
                        client_text(o->repository, "known_hosts")[0] == '\0')) {
         return client_fail(o->client, CLIENT_FAILED,
                            "an SFTP repository requires a key and the server's host key: pass "
-                           "--ssh-key and --known-hosts to flotilla offsite init");
+                           "--ssh-key and --known-hosts to flotilla backups init");
     }
     return validate_credentials(o);
 }
@@ -237,7 +237,7 @@ int offsite_load_repository_file(struct offsite_command_context *o, const char *
 {
     const char *given = getenv(BACKUP_SCHEDULE_VARIABLE);
     if (path == NULL && given == NULL) {
-        return cli_usage(o->work->call, "specify the file that flotilla offsite init has written");
+        return cli_usage(o->work->call, "specify the file that flotilla backups init has written");
     }
     json_error_t error;
     o->repository = offsite_keep_json_until_exit(o, path != NULL ? json_load_file(path, 0, &error)
@@ -245,7 +245,7 @@ int offsite_load_repository_file(struct offsite_command_context *o, const char *
     if (!json_is_object(o->repository)) {
         /* The parser's message could quote a credential. */
         return client_fail(o->client, CLIENT_FAILED,
-                           "%s is missing, unreadable or not a file of flotilla offsite init",
+                           "%s is missing, unreadable or not a file of flotilla backups init",
                            path != NULL ? path : BACKUP_SCHEDULE_VARIABLE);
     }
     (void)unsetenv(BACKUP_SCHEDULE_VARIABLE);
@@ -391,7 +391,7 @@ struct offsite_child_process_spec offsite_restic_child_spec(struct offsite_comma
     return (struct offsite_child_process_spec){.argv = argv, .envp = restic_environment(o)};
 }
 
-/* ---- flotilla offsite init ------------------------------------------------------------------- */
+/* ---- flotilla backups init ------------------------------------------------------------------- */
 
 static int embed_file_in_repository_json(struct offsite_command_context *o, const char *field,
                                          const char *path)
@@ -460,7 +460,7 @@ int offsite_init_repository(struct offsite_command_context *o)
     offsite_print("Wrote %s, with the repository's password and credentials.\n"
                   "KEEP A COPY OF THIS FILE OUTSIDE THE CLUSTER, such as in a password manager.\n"
                   "It is all that a restore needs, and no backup can be decrypted without it.\n"
-                  "Next: flotilla offsite schedule %s",
+                  "Next: flotilla backups schedule --key %s",
                   path, path);
     return CLIENT_OK;
 }

@@ -418,14 +418,14 @@ int offsite_choose_backup(struct offsite_command_context *o, const char *own_clu
         *ret_id = o->options->backup;
         return o->options->cluster == NULL && strspn(*ret_id, "0123456789abcdef") >= OFFSITE_ID_LEN
                    ? CLIENT_OK
-                   : cli_usage(o->work->call, "--backup requires an ID from flotilla offsite list, "
+                   : cli_usage(o->work->call, "--backup requires an ID from flotilla backups list, "
                                               "and cannot be combined with --cluster");
     }
     CLIENT_TRY(offsite_list_snapshots_by_tag(o, OFFSITE_TAG, &backups));
     const json_t *newest = json_array_get(backups, 0);
     if (newest == NULL) {
         return client_next(client_fail(o->client, CLIENT_FAILED, "the repository has no backup"),
-                           "flotilla offsite backup FILE takes one");
+                           "flotilla backups now takes one");
     }
     if (cluster == NULL && has_several_clusters(backups)) {
         (void)client_fail(o->client, CLIENT_FAILED,
@@ -452,7 +452,7 @@ int offsite_read_backup_index(struct offsite_command_context *o, const char *id,
         return client_next(
             client_fail(o->client, CLIENT_FAILED,
                         "backup %s is missing, unreadable or from a newer version of Flotilla", id),
-            "flotilla offsite list FILE lists the backups");
+            "flotilla backups list shows the backups");
     }
     (void)json_object_set_new(index, "id", json_string(id));
     *ret_index = index;
