@@ -38,7 +38,7 @@ async function readFrames(url, print) {
 
 /* `volumes` are the names of the volumes that the verb may use. `flags` have the form --NAME=VALUE. The verb continues on its node if
  * the tab is closed. Throws a Refusal unless the verb succeeds. */
-export async function runBackupVerb({ node, volumes, verb, flags = [], names = [] }, print) {
+export async function runBackupVerb({ node, volumes, verb, flags, names }, print) {
   const body = [volumes.join(), verb, '', ...flags, '--', ...names].map(arg => `${arg}\0`).join('');
   const { tunnel } = await request('POST', path`/v1/fleet/tunnels/${node}/backup-granted`, { body });
   const url = path`/v1/fleet/tunnels/${node}/${tunnel}`;
