@@ -138,10 +138,10 @@ static const struct cli_command COMMANDS[] = {
 
 static const struct cli_topic TOPIC = {"backups", "Backups of volumes and databases",
     "A backup has the volumes and the cluster's state. The program restic stores it encrypted and\n"
-    "incrementally, on another node of the cluster or off-site. These commands run on a node, so your\n"
+    "incrementally, on another node of the cluster or off-site. Most commands run on a node, so your\n"
     "computer needs neither restic nor a key file. With ACLs, a token that may deploy a project can\n"
-    "list, take, verify, restore and undo the backups of that project's volumes. Everything else requires\n"
-    "acl = write, fleet = write and operator = read.\n",
+    "list, take, verify, restore and undo the backups of that project's volumes. The schedule,\n"
+    "backups get and all other restores require acl = write, fleet = write and operator = read.\n",
     CLI_ROWS(COMMANDS)};
 
 const struct cli_table BACKUPS_CLI = {
