@@ -37,6 +37,8 @@ def a_restore_refuses_a_machine_with_user_data() -> None:
     # Otherwise, the first scheduled backup could run after the manual one, and store a second wrecked dump.
     wait_until("the schedule has taken its first backup", lambda: site.json("offsite", "status")["succeeded"], 120, 0.2)
     expect(site.flotilla("backups", "now"), "is complete")
+    site.machines[0].run("flotilla", "cluster", "configure", "public", "false")
+    site.wait_healthy()
     site.flotilla("exec", "notes", "--", "sh", "-c", "cd $VOLUME_NOTES; echo wrecked >file")
     site.flotilla("backups", "now")
     expect(site.flotilla("backups", "verify", "notes", expected=1), "volume notes: failed")
@@ -51,7 +53,9 @@ def a_machine_that_cluster_up_has_made_becomes_the_old_cluster() -> None:
     site.flotilla("cluster", "up", new.destination, "--from", "/usr/local/bin/flotilla", "--acme-directory", site.pebble.directory,
                   "--acme-ca", "acme-ca.pem")
     expect(restore(new.destination, expected=1), "OLD CLUSTER ARE OFF", "add --yes")
-    expect(restore(new.destination, "--yes"), "Restored the cluster as of", 'through the context "m1"', "cache: starts empty", "has failed verification")
+    expect(restore(new.destination, "--yes"), "Restored the cluster as of", 'through the context "m1"', "cache: starts empty", "has failed verification",
+           "stays closed")
+    check(not new.sh("ss -Hltn 'sport = :80 or sport = :443'"), "the restore has made the routes public")
     check(protections() == before, f"{protections()} differs from {before}")
     check(site.flotilla("exec", "notes", "--", "sh", "-c", "cat $VOLUME_NOTES/file; echo $PIN") == "saved\n4711\n", "the data is not back")
     expect(site.flotilla("exec", "cache", "--", "echo", "running"), "running")

@@ -81,8 +81,8 @@ int up_confirm_restore(struct up *up)
     }
     up_print("  - Confirm that ALL MACHINES OF THE OLD CLUSTER ARE OFF, and that they stay off. "
              "Otherwise, both\n    clusters run the jobs and accept writes.\n"
-             "  - Clients without a token are denied, and all routes are public on ports 80 and "
-             "443.");
+             "  - Clients without a token are denied. The gateways that were public are public "
+             "again, on ports 80\n    and 443. With a backup of version 0.5.0 or older, all are.");
     CLIENT_TRY(up_require_confirmation(up));
     up->is_confirmed = true;
     return CLIENT_OK;
@@ -154,11 +154,55 @@ static int succeed_old_member(struct up *up, struct up_machine *machine, const j
     return up_inspect(up, machine);
 }
 
+/* True if the old gateway at `address` was as open as the setting `public` makes the machine's. */
+static bool was_gateway_public(const struct up_machine *machine, const json_t *address)
+{
+    struct net_addr addr;
+    return net_addr_parse(json_in_text(address), &addr) == ERR_OK && net_addr_is_any(&addr) &&
+           net_addr_port(&addr) == client_number(machine->node, "gateway_port");
+}
+
+/* A machine follows its namesake in `gateways`. Without one, it is public only if all were. */
+static bool must_stay_private(const struct up_machine *machine, json_t *gateways)
+{
+    const json_t *own = json_object_get(gateways, client_text(machine->node, "name"));
+    for (void *at = json_object_iter(gateways); at != NULL;
+         at = json_object_iter_next(gateways, at)) {
+        if (!was_gateway_public(machine, own != NULL ? own : json_object_iter_value(at))) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* Decides which machines get a public gateway. An earlier set-up may have opened the others. */
+static int restore_gateways(struct up *up, const json_t *journal)
+{
+    json_t *gateways = json_object_get(journal, "gateways");
+    if (json_object_size(gateways) == 0) {
+        up_print(
+            "Warning: the backup does not say which gateways were public, so all become "
+            "public. To close one, run on its machine: flotilla cluster configure public false");
+    }
+    UP_MACHINES_FOREACH(machine, up)
+    {
+        machine->stays_private = must_stay_private(machine, gateways);
+        if (machine->stays_private && up_is_true(machine->node, "public")) {
+            CLIENT_TRY(up_do(up, machine, "close the public gateway",
+                             SSH_ARGS("run_flotilla", "cluster", "configure", "public", "false"),
+                             UP_NO_INPUT));
+            CLIENT_TRY(up_inspect(up, machine));
+        }
+    }
+    return CLIENT_OK;
+}
+
 int up_restore_state(struct up *up)
 {
     json_t *journal = NULL;
     if (is_finished(up)) {
-        return CLIENT_OK;
+        CLIENT_TRY(read_journal(up, &journal));
+        return restore_gateways(up, journal);
     }
     up_print("Restoring the state on %s", up->first->name);
     CLIENT_TRY(run_restore(up, true));
@@ -171,7 +215,7 @@ int up_restore_state(struct up *up)
     {
         CLIENT_TRY(succeed_old_member(up, machine, journal));
     }
-    return CLIENT_OK;
+    return restore_gateways(up, journal);
 }
 
 /* Gives this computer's other contexts of the old cluster the new addresses. */

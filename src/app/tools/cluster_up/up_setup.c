@@ -344,7 +344,8 @@ static int prepare_first(struct up *up)
     struct up_machine *first = up->first;
     CLIENT_TRY(up_wait(up, first, up_membership_obstacle));
     CLIENT_TRY(up_inspect(up, first));
-    if (client_text(first->node, "data")[0] == '\0' && !up_is_true(first->node, "public")) {
+    if (client_text(first->node, "data")[0] == '\0' && !up_is_true(first->node, "public") &&
+        !first->stays_private) {
         CLIENT_TRY(up_do(up, first, "open the gateway",
                          SSH_ARGS("run_flotilla", "cluster", "configure", "public", "true"),
                          UP_NO_INPUT));

@@ -31,7 +31,8 @@ struct cluster_restore {
     json_t *index;
     const char *journal_path;
     /* {"backup", "node", "done": {STEP: true}, "stopped": {SERVICE: true}, "schedule",
-     * "placement": {OLD NODE: NEW NODE}}, and the index's "members" and "nodes" for `cluster up` */
+     * "placement": {OLD NODE: NEW NODE}}, and for `cluster up` the index's "members", "nodes" and
+     * "gateways" */
     json_t *journal;
 };
 
@@ -658,6 +659,7 @@ static int open_journal(struct cluster_restore *r)
                   "node", (json_int_t)(configured != 0 ? configured : client_number(first, "id")),
                   "done", "stopped", "placement", "members", json_object_get(r->index, "members"),
                   "nodes", json_object_get(r->index, "nodes")));
+    (void)json_object_set(r->journal, "gateways", json_object_get(r->index, "gateways"));
     (void)json_object_set(r->journal, "avoids_failed", json_boolean(o->options->backup == NULL));
     return CLIENT_OK;
 }

@@ -9,7 +9,8 @@
  *   state/       the output of `flotilla backup`
  *   secret       the cluster secret, if there is one
  *   index.json   {"version": 2, "time", "members", "volumes": {NAME: PART}, "logs": {NODE: PART},
- *                 "need_data": {SERVICE: true}, "skipped": {VOLUME: true}, "nodes"}
+ *                 "need_data": {SERVICE: true}, "skipped": {VOLUME: true}, "nodes",
+ *                 "gateways": {NODE: ADDRESS}}
  *
  * A PART is {"snapshot", "bytes", "time"}. That of a volume also has "node", "made" and
  * "consistent", and for a dump "service" and "restore". That of an anonymous volume has "owner",

@@ -556,6 +556,23 @@ static int stage_cluster_state_snapshot(struct backup_run *run)
     return CLIENT_OK;
 }
 
+/* Returns the address of each reachable member's gateway, by the member's name. */
+static json_t *read_gateway_addresses(struct offsite_command_context *o, const json_t *members)
+{
+    json_t *addresses = offsite_keep_json_until_exit(o, json_object());
+    JSON_IN_FOREACH (member, members) {
+        const char *target = offsite_sprintf(o, "/v1/flotilla/nodes/%u/v1/flotilla/status",
+                                             cli_fleet_uint_field(member, "id"));
+        json_t *status = cli_fleet_field_is(member, "state", "alive")
+                             ? client_try_get_json(o->client, target)
+                             : NULL;
+        (void)json_object_set(addresses, client_text(member, "name"),
+                              json_object_get(json_object_get(status, "node"), "gateway"));
+        json_decref(status);
+    }
+    return addresses;
+}
+
 static int take_backup(struct backup_run *run)
 {
     struct offsite_command_context *o = run->o;
@@ -580,6 +597,7 @@ static int take_backup(struct backup_run *run)
                      o->pads_archives ? OFFSITE_INDEX_VERSION : 1, "time",
                      offsite_format_current_time(o), "members", members, "volumes", "logs",
                      "need_data", "skipped", "nodes", json_object_get(nodes, "nodes")));
+    (void)json_object_set(run->index, "gateways", read_gateway_addresses(o, members));
     /* The state is saved first. A message that is acknowledged meanwhile is then delivered again
      * after a restore, instead of missing from both the stream and the database. */
     CLIENT_TRY(stage_cluster_state_snapshot(run));
