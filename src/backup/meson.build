@@ -3,6 +3,7 @@ modules = [
   'core/backup_record',
   'core/backup_script',
   'core/copy_placement',
+  'core/key_file',
   'core/restore_recovery',
   'core/retention',
   'core/shutdown_evidence',

@@ -116,8 +116,9 @@ def a_restore_brings_back_dumps_files_and_busy_sqlite_databases() -> None:
         fill(site, "shop", "sqlite3 db 'create table orders(n); insert into orders values (42)'; echo original >key; mkdir -p media/empty; "
                            f"head -c 5000000 /dev/urandom >media/large; echo a >media/{'n' * 150}; ln media/n* media/hard; ln -s large media/soft; "
                            "chmod 640 media/large; touch -d 2020-01-01 media/large media")
-        serve(site, "odd", {"dump": 'echo loaded', "restore": 'test -z "$(ls "$VOLUME_ODD")" && cat >"$VOLUME_ODD/rows" && yes | head -1'})
-        fill(site, "odd", "echo torn >rows; echo kept >upload")
+        serve(site, "odd", {"dump": 'echo loaded', "restore": 'cd "$VOLUME_ODD" && test -z "$(ls)" && cat >rows && '
+                                                              'echo new | tee secret.key >same && yes | head -1'})
+        fill(site, "odd", "echo torn >rows; echo kept >upload; echo saved >secret.key; echo new >same")
         serve(site, "bank", {}, f"exec /usr/bin/python3 -c '{BANK}'")
         wait_until("the accounts exist", lambda: "filled" in in_volume(site, "bank", "ls"), 60, 0.1)
         before = in_volume(site, "shop", f"{listing}; md5sum media/large key")
@@ -129,12 +130,13 @@ def a_restore_brings_back_dumps_files_and_busy_sqlite_databases() -> None:
         wait_until("the writes have ended", lambda: "calm" in in_volume(site, "bank", "ls"), 60, 0.1)
         check(in_volume(site, "bank", "find . -printf '%U\\n' | sort -u | wc -l") == "1\n", "a journal has another owner")
         fill(site, "shop", "rm -r media db key")
-        site.flotilla(f"offsite restore-volume {KEY} shop odd bank")
+        expect(site.flotilla(f"offsite restore-volume {KEY} shop odd bank 2>&1"), "saved versions were not restored: rows. ")
 
         check(query(site, "shop", "db", "select n from orders") == "42", "the dump was not loaded")
         after = in_volume(site, "shop", f"{listing}; md5sum media/large key")
         check(after == before, f"{before}\nbecame\n{after}")
         check(in_volume(site, "odd", "cat rows upload") == "loaded\nkept\n", "a file has replaced the loaded data, or is missing")
+        check(in_volume(site, "odd", "cat secret.key") == "saved\n", "a generated key has replaced the saved key")
         for database in "wal", "delete":
             found = query(site, "bank", database, "pragma integrity_check; select count(*), sum(balance), max(balance) > 0 from accounts")
             check(found == "ok\n5000|0|1", f"{database}: {found}")

@@ -8,8 +8,10 @@
 #include "offsite/offsite_loader.h"
 
 #include "archive/tar_reader.h"
+#include "crc/crc32c.h"
 #include "file/file.h"
 #include "fleet_cli/fleet_cli.h"
+#include "key_file/key_file.h"
 #include "loop/loop.h"
 #include "mem/mem.h"
 #include "shutdown_evidence/shutdown_evidence.h"
@@ -17,15 +19,18 @@
 #include "volume/volume_live.h"
 
 #include <errno.h>
+#include <fcntl.h>
 #include <poll.h>
 #include <stdio.h>
 #include <sys/socket.h>
+#include <unistd.h>
 
 #define PROGRESS_EVERY CLK_S(5)
 
 enum {
     PADDING_BYTES = 512 * 1024 + 1,
-    CHUNK_BYTES = 512 * 1024 + TAR_BLOCK
+    CHUNK_BYTES = 512 * 1024 + TAR_BLOCK,
+    KEPT_FILES_NAMED = 20
 };
 
 /* Copies an archive member by member. */
@@ -49,6 +54,9 @@ struct archive_relay {
     size_t selected;   /* the number of members in `path` */
     json_t *links;     /* the names in `path` of each file that is stored under a name outside it */
     bool is_link_pass; /* true while the contents of those files are fetched */
+    uint32_t checksum; /* of the last content that was read */
+    json_t *loaded;    /* the checksum of each file that exists after the load of a dump, by path */
+    json_t *conflicts; /* for each of those that differs in the backup: true if it is a key */
 };
 
 static enum err read_input(void *self, uint8_t *dest, size_t max, size_t *ret_len)
@@ -78,9 +86,11 @@ static enum err write_output(struct archive_relay *r, struct bytes data)
 static enum err read_content(struct archive_relay *r, bool is_written)
 {
     r->is_in_content = true;
+    r->checksum = 0;
     for (uint64_t left = r->tar.member.size; left > 0;) {
         const size_t len = min_u64(left, CHUNK_BYTES);
         TRY(tar_reader_read(&r->tar, r->chunk, len));
+        r->checksum = r->loaded != NULL ? crc32c(r->checksum, r->chunk, len) : 0;
         memset(r->chunk + len, 0, tar_padding(len));
         TRY(is_written ? write_output(r, bytes_of(r->chunk, len + tar_padding(len))) : ERR_OK);
         left -= len;
@@ -374,6 +384,119 @@ const json_t *offsite_files_before_load(const json_t *part)
     return files == part || json_is_true(json_object_get(files, "before_load")) ? files : NULL;
 }
 
+/* ---- adding files to a loaded dump ----------------------------------------------------------- */
+
+static enum err note_loaded_member(struct archive_relay *r)
+{
+    TRY(copy_member(r, false));
+    if (r->tar.member.type == TAR_FILE) {
+        (void)json_object_set_new_nocheck(r->loaded, relative_path(r->tar.member.name),
+                                          json_integer(r->checksum));
+    }
+    return ERR_OK;
+}
+
+static enum err compare_saved_member(struct archive_relay *r)
+{
+    const struct tar_header *member = &r->tar.member;
+    if (member->type == TAR_PAX_GLOBAL) {
+        return read_content(r, false);
+    }
+    TRY(copy_member(r, true));
+    const char *path = relative_path(member->name);
+    const json_t *loaded = json_object_get(r->loaded, path);
+    if (member->type == TAR_FILE && loaded != NULL && json_integer_value(loaded) != r->checksum) {
+        (void)json_object_set_new_nocheck(
+            r->conflicts, path, json_boolean(key_file_matches(bytes_of_str(path), member->size)));
+    }
+    return ERR_OK;
+}
+
+/* Directories pass too, because the node would otherwise reset the mode of the top one. */
+static enum err pass_saved_key(struct archive_relay *r)
+{
+    const struct tar_header *member = &r->tar.member;
+    if (member->type == TAR_PAX_GLOBAL) {
+        return read_content(r, false);
+    }
+    return copy_member(
+        r, member->type == TAR_DIRECTORY ||
+               json_is_true(json_object_get(r->conflicts, relative_path(member->name))));
+}
+
+static int list_loaded_files(struct archive_relay r, uint32_t node, const char *directory)
+{
+    struct tunnel_client *tunnel = NULL;
+    uint64_t bytes = 0;
+    CLIENT_TRY(open_volume_tunnel(r.o, node, "backup", directory, &tunnel));
+    const int discard = open("/dev/null", O_WRONLY | O_CLOEXEC);
+    r.pass_member = note_loaded_member;
+    const bool is_read = relay_archive(&r.filter, tunnel_client_fd(tunnel), discard, &bytes);
+    (void)close(discard);
+    if (!is_read && !r.has_input_ended) {
+        tunnel_client_abort(tunnel);
+        return CLIENT_FAILED;
+    }
+    CLIENT_TRY(tunnel_client_finish(tunnel));
+    return is_read ? CLIENT_OK : CLIENT_FAILED;
+}
+
+/* Unpacks what `r` passes on from the part `files`, and finishes the tunnel. */
+static int unpack_through(struct archive_relay r, const json_t *files, struct tunnel_client *tunnel)
+{
+    const int code = offsite_fetch_stream(r.o, r.label, files, &r.filter, tunnel_client_fd(tunnel));
+    const int merged = tunnel_client_finish(tunnel);
+    return code != CLIENT_OK ? code : merged;
+}
+
+/* Names the files at the top of the volume first, where a database has the fewest. */
+static void warn_of_kept_files(const struct archive_relay *r)
+{
+    const char *names = "";
+    size_t count = 0;
+    for (int pass = 0; pass < 2; pass++) {
+        OFFSITE_FOREACH_KEY (at, r->conflicts) {
+            const char *path = json_object_iter_key(at);
+            if (json_is_false(json_object_iter_value(at)) &&
+                (strchr(path, '/') == NULL) == (pass == 0) && count++ < KEPT_FILES_NAMED) {
+                names = offsite_sprintf(r->o, "%s, %s", names, path);
+            }
+        }
+    }
+    if (count > 0) {
+        (void)client_fail(
+            r->o->client, CLIENT_OK,
+            "warning: %s: the service has written these files while it loaded the dump, so their "
+            "saved versions were not restored: %s%s. If one is not part of the database, get it "
+            "with flotilla backups get, and list the database's paths in backup.covers",
+            r->label, names + strlen(", "),
+            count > KEPT_FILES_NAMED
+                ? offsite_sprintf(r->o, " and %zu more", count - KEPT_FILES_NAMED)
+                : "");
+    }
+}
+
+/* Replaces the generated keys with the saved ones, after "fill" has found the conflicts. */
+static int restore_saved_keys(struct archive_relay r, const json_t *files, uint32_t node,
+                              const char *directory)
+{
+    struct tunnel_client *tunnel = NULL;
+    bool has_keys = false;
+    OFFSITE_FOREACH_KEY (at, r.conflicts) {
+        if (json_is_true(json_object_iter_value(at))) {
+            has_keys = true;
+            offsite_print("%s: restoring the saved %s in place of a newly generated one", r.label,
+                          json_object_iter_key(at));
+        }
+    }
+    if (!has_keys) {
+        return CLIENT_OK;
+    }
+    r.pass_member = pass_saved_key;
+    CLIENT_TRY(open_volume_tunnel(r.o, node, "merge", directory, &tunnel));
+    return unpack_through(r, files, tunnel);
+}
+
 int offsite_add_files_after_load(struct offsite_command_context *o, const char *label,
                                  const json_t *part, uint32_t node, const char *directory)
 {
@@ -384,6 +507,14 @@ int offsite_add_files_after_load(struct offsite_command_context *o, const char *
     }
     /* If the dump's database is unknown, any file that the loader has written may belong to it. */
     const bool replaces = json_array_size(json_object_get(files, "left_out")) > 0;
+    const struct archive_relay r = {
+        {relay_archive},
+        compare_saved_member,
+        o,
+        label,
+        .loaded = replaces ? NULL : offsite_keep_json_until_exit(o, json_object()),
+        .conflicts = offsite_keep_json_until_exit(o, json_object())};
+    CLIENT_TRY(replaces ? CLIENT_OK : list_loaded_files(r, node, directory));
     if (open_volume_tunnel(o, node, replaces ? "merge" : "fill", directory, &tunnel) != CLIENT_OK) {
         return !is_older_node(o, node)
                    ? CLIENT_FAILED
@@ -393,7 +524,7 @@ int offsite_add_files_after_load(struct offsite_command_context *o, const char *
                                  "the node and restore this backup again",
                                  label);
     }
-    const int code = offsite_fetch_part(o, label, files, tunnel_client_fd(tunnel));
-    const int merged = tunnel_client_finish(tunnel);
-    return code != CLIENT_OK ? code : merged;
+    CLIENT_TRY(unpack_through(r, files, tunnel));
+    warn_of_kept_files(&r);
+    return restore_saved_keys(r, files, node, directory);
 }
