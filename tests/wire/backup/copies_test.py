@@ -92,7 +92,7 @@ def a_volume_without_a_backup_is_shown() -> None:
     check("no backups are scheduled" in flotilla("backups", "now", code=1), "a backup ran without a location")
 
 
-def the_schedule_copies_a_volume_to_the_next_node() -> None:
+def the_schedule_copies_a_volume_to_both_other_nodes() -> None:
     flotilla("backups", "schedule", "--cron", "@yearly")
 
     def result() -> Any:
@@ -101,10 +101,24 @@ def the_schedule_copies_a_volume_to_the_next_node() -> None:
 
     status = wait_until("the backup ends", result, 600, 0.5)
     check(status["error"] == "" and status["repository"] == "cluster:", status)
-    wait_until("the backup is recorded", lambda: backup_of("rows")["state"] == "separate")
-    check(backup_of("rows")["node_id"] == 2, backup_of("rows"))
+    wait_until("the backup is recorded", lambda: backup_of("rows")["state"] == "separate" and backup_of("rows")["node_id"] == 3)
     check(f"ago on {backup_of('rows')['where']}" in flotilla("volume", "ls"), flotilla("volume", "ls"))
-    check(backup_of("rows")["id"] in flotilla("backups", "list"), "the backup is not listed")
+    listed = [line.split() for line in flotilla("backups", "list").splitlines() if line.endswith(" rows")]
+    check({row[-3] for row in listed} == {node(number).status()["node"]["name"] for number in (2, 3)}, listed)
+    check(backup_of("rows")["id"] in [row[0] for row in listed], "the backup is not listed")
+
+
+def the_second_copy_of_a_backup_that_has_failed_verification_is_not_used() -> None:
+    def record(result: str) -> None:
+        body = json.dumps({"time": backup_of("rows")["time"], "id": backup_of("rows")["id"], "result": result})
+        stored = rig.ask(node(1).http, "PUT", "/v1/flotilla/offsite/verification/rows", body, node_key())
+        check(stored.status == 200, stored.text())
+
+    record("failed")
+    try:
+        check("no other backup of volume rows is usable" in flotilla("backups", "get", "rows", "row", code=1), "the command has another error")
+    finally:
+        record("passed")
 
 
 def a_node_accepts_no_file_name_and_no_other_command() -> None:
@@ -166,11 +180,12 @@ def the_copies_outlast_the_schedule() -> None:
     check(in_service("rows", "cat $VOLUME_ROWS/row") == "first\n", "the volume was not restored")
 
 
-def another_node_gets_the_copy_while_the_first_is_down() -> None:
-    node(2).kill()
-    wait_until("node 2 is unreachable", lambda: [row["state"] for row in node(1).members()] == ["alive", "unseen", "alive"], 120, 0.2)
+def the_history_and_the_backups_outlast_a_node_with_copies() -> None:
+    node(3).kill()
+    wait_until("node 3 is unreachable", lambda: [row["state"] for row in node(1).members()] == ["alive", "alive", "unseen"], 120, 0.2)
+    check(flotilla("backups", "get", "rows", "row").startswith("first\n"), "the history is gone")
     flotilla("backups", "now")
-    wait_until("the backup is recorded", lambda: backup_of("rows")["node_id"] == 3)
+    wait_until("the backup is recorded", lambda: backup_of("rows")["node_id"] == 2)
 
 
 def a_restarted_leader_gives_the_node_of_a_backup_time_to_respond() -> None:
@@ -178,7 +193,7 @@ def a_restarted_leader_gives_the_node_of_a_backup_time_to_respond() -> None:
         response = rig.ask(member.http, "GET", "/v1/flotilla/offsite")
         return response.json() if response.status == 200 else {}
 
-    node(2).start()
+    node(3).start()
     fleet.wait_settled()
     fleet.wait_query_connections()  # Tunnels use the same connections.
     with contextlib.ExitStack() as stack:
@@ -205,13 +220,14 @@ if __name__ == "__main__":
     with fleet:
         failed = rig.run_cases([
             a_volume_without_a_backup_is_shown,
-            the_schedule_copies_a_volume_to_the_next_node,
+            the_schedule_copies_a_volume_to_both_other_nodes,
+            the_second_copy_of_a_backup_that_has_failed_verification_is_not_used,
             a_node_accepts_no_file_name_and_no_other_command,
             a_second_backup_does_not_disturb_the_creation_of_a_repository,
             an_inconsistent_backup_is_a_problem,
             a_question_reaches_the_terminal,
             the_copies_outlast_the_schedule,
-            another_node_gets_the_copy_while_the_first_is_down,
+            the_history_and_the_backups_outlast_a_node_with_copies,
             a_restarted_leader_gives_the_node_of_a_backup_time_to_respond,
         ])
     sys.exit(failed)

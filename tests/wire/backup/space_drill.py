@@ -81,7 +81,7 @@ def a_node_with_space_takes_the_place_of_a_full_one() -> None:
     history = backups_on("n2")
     leave_space(third, 200)
     expect(first.flotilla("backups now"), "another node takes its place")
-    check(backups_on("n2") == history and len(backups_on("n3")) == 1, first.flotilla("backups list"))
+    check(backups_on("n2") == history and len(backups_on("n3")) == 3, first.flotilla("backups list"))
 
 
 def the_oldest_backups_give_way_to_a_new_one() -> None:

@@ -61,6 +61,8 @@
 #define OFFSITE_VOLUME_TAG "volume:"
 /* A main snapshot has this tag for each hold (retention.h), followed by BACKUP:SECONDS. */
 #define OFFSITE_HOLD_TAG "hold:"
+/* The backups that one command has stored on several nodes have the same time after this tag. */
+#define OFFSITE_RUN_TAG "run:"
 /* Iterates over a JSON object; `at` is for json_object_iter_key and json_object_iter_value. */
 #define OFFSITE_FOREACH_KEY(at, object)                                                            \
     for (void *(at) = json_object_iter(object); (at) != NULL;                                      \
@@ -126,6 +128,7 @@ struct offsite_command_context {
     const json_t
         *volume_names;      /* an object of the volumes that offsite_backup stores; NULL for all */
     const char *cluster_id; /* of the cluster that is being backed up */
+    uint64_t run_ms;        /* for OFFSITE_RUN_TAG; 0 for an off-site backup */
     bool pads_archives;     /* false while nodes of an older version must be able to restore */
     bool is_archive;        /* restic uses the location's archive of logs (wal_archive.h) */
     /* an array of everything that offsite_keep_json_until_exit was given */

@@ -520,6 +520,10 @@ static int store_main_snapshot(struct backup_run *run, const char **ret_id)
          at = json_object_iter_next(volumes, at)) {
         tags = offsite_sprintf(o, "%s," OFFSITE_VOLUME_TAG "%s", tags, json_object_iter_key(at));
     }
+    if (o->run_ms > 0) {
+        tags =
+            offsite_sprintf(o, "%s," OFFSITE_RUN_TAG "%llu", tags, (unsigned long long)o->run_ms);
+    }
     json_t *backups = NULL;
     CLIENT_TRY(offsite_list_snapshots_by_tag(o, OFFSITE_TAG, &backups));
     tags = offsite_add_active_holds(o, tags, backups);

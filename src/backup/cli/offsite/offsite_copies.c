@@ -6,10 +6,12 @@
  *   2. Backups expire early only if no other node has space, and if that can make enough space. */
 #include "offsite/offsite.h"
 
+#include "client/client_origin.h"
 #include "copy_placement/copy_placement.h"
 #include "crc/crc32c.h"
 #include "fleet_cli/cli_volume.h"
 #include "json_in/json_member.h"
+#include "level/level.h"
 #include "loop/loop.h"
 #include "mem/mem.h"
 #include "secret_store/secret_store.h"
@@ -166,6 +168,7 @@ struct backup_search {
     const char *const *volumes;
     size_t count;
     bool avoids_failed;
+    json_t *failed_runs;   /* as keys; may be NULL */
     bool has_read_offsite; /* the current off-site repository has listed its backups */
     json_t *repository;    /* of the best backup so far */
     const char *id;
@@ -183,6 +186,9 @@ static uint64_t time_of_wanted_data(struct offsite_command_context *o,
                                 bytes_of_str(o->options->backup))
                    ? time_ms
                    : 0;
+    }
+    if (json_object_get(search->failed_runs, offsite_tag_value(backup, OFFSITE_RUN_TAG)) != NULL) {
+        return 0;
     }
     const bool has_volume_tags =
         offsite_is_cluster_location(o) || offsite_tag_value(backup, OFFSITE_VOLUME_TAG)[0] != '\0';
@@ -223,6 +229,25 @@ static int search_repository(struct offsite_command_context *o, void *context)
         }
         if (time_ms > 0) {
             break;
+        }
+    }
+    return CLIENT_OK;
+}
+
+/* Only one backup of a run is verified, but those on the other nodes have the same data. */
+static int collect_failed_runs(struct offsite_command_context *o, void *context)
+{
+    struct backup_search *search = context;
+    json_t *backups = NULL;
+    CLIENT_TRY(offsite_is_cluster_location(o)
+                   ? offsite_list_snapshots_by_tag(o, OFFSITE_TAG, &backups)
+                   : CLIENT_OK);
+    JSON_IN_FOREACH (backup, backups) {
+        const char *run = offsite_tag_value(backup, OFFSITE_RUN_TAG);
+        for (size_t i = 0; i < search->count && run[0] != '\0'; i++) {
+            if (offsite_has_failed(backup, search->volumes[i])) {
+                (void)json_object_set(search->failed_runs, run, json_true());
+            }
         }
     }
     return CLIENT_OK;
@@ -320,6 +345,8 @@ int offsite_avoid_failed_part(struct offsite_command_context *o, json_t *parts,
     if (o->options->backup != NULL) {
         return CLIENT_OK;
     }
+    search.failed_runs = offsite_keep_json_until_exit(o, json_object());
+    (void)offsite_for_each_repository(&source, collect_failed_runs, &search);
     (void)offsite_for_each_repository(&source, search_repository, &search);
     if (search.id == NULL) {
         return client_fail(o->client, CLIENT_FAILED, "no other backup of volume %s is usable",
@@ -352,7 +379,7 @@ static struct bytes zone_of(const json_t *nodes, uint64_t id)
 
 /* `nodes` has the labels of all nodes, also of those that are no hosts. */
 static struct copy_placement place_volume(const json_t *hosts, const json_t *nodes,
-                                          const json_t *volume)
+                                          const json_t *volume, bool wants_two_hosts)
 {
     const size_t count = json_array_size(hosts);
     struct copy_host *candidates = mem_alloc_array(count + 1, sizeof(*candidates));
@@ -362,7 +389,8 @@ static struct copy_placement place_volume(const json_t *hosts, const json_t *nod
         .zone = zone_of(nodes, home),
         .last_host = cli_fleet_uint_field(json_object_get(volume, "backup"), "node_id"),
         .is_readable = cli_fleet_field_is(volume, "state", "ready"),
-        .is_replica = cli_fleet_field_is_truthy(volume, "replica_group")};
+        .is_replica = cli_fleet_field_is_truthy(volume, "replica_group"),
+        .wants_two_hosts = wants_two_hosts};
     for (size_t i = 0; i < count; i++) {
         const json_t *host = json_array_get(hosts, i);
         const uint32_t id = cli_fleet_uint_field(host, "id");
@@ -374,9 +402,8 @@ static struct copy_placement place_volume(const json_t *hosts, const json_t *nod
     return placement;
 }
 
-static bool is_host_of(const json_t *hosts, const json_t *nodes, const json_t *volume, uint64_t id)
+static bool is_host_of(struct copy_placement placement, uint64_t id)
 {
-    const struct copy_placement placement = place_volume(hosts, nodes, volume);
     return id == placement.first || id == placement.second;
 }
 
@@ -387,7 +414,12 @@ static int assign_volumes(struct offsite_command_context *o, json_t *hosts)
     static const char *const LISTS[] = {"volumes", CLI_ANONYMOUS_VOLUMES};
     json_t *volumes = NULL;
     json_t *nodes = NULL;
+    json_t *status = NULL;
     bool is_any_used = false;
+    CLIENT_TRY(client_started_status(o->client, &status));
+    /* An upgrade must not double the disk space and the time that backups take. */
+    const bool wants_two = client_number(json_object_get(status, "level"), "origin") >= LEVEL_SIXTH;
+    json_decref(status);
     CLIENT_TRY(offsite_api_get_json(o, CLI_VOLUMES, &volumes));
     CLIENT_TRY(offsite_api_get_json(o, "/v1/fleet/nodes", &nodes));
     for (size_t i = 0; i < json_array_size(hosts); i++) {
@@ -396,8 +428,9 @@ static int assign_volumes(struct offsite_command_context *o, json_t *hosts)
         (void)json_object_del(host, "volumes");
         for (size_t k = 0; k < COUNT_OF(LISTS); k++) {
             JSON_IN_FOREACH (volume, json_object_get(volumes, LISTS[k])) {
-                if (is_host_of(hosts, json_object_get(nodes, "nodes"), volume,
-                               client_number(host, "id"))) {
+                if (is_host_of(
+                        place_volume(hosts, json_object_get(nodes, "nodes"), volume, wants_two),
+                        client_number(host, "id"))) {
                     (void)json_object_set(names, client_text(volume, "name"), json_true());
                 }
             }
@@ -553,6 +586,7 @@ static int back_up_to_nodes(struct offsite_command_context *o)
     const char *failed = "";
     const uint64_t started_ms = loop_wall_clock();
     CLIENT_TRY(list_hosts(o, &hosts, &has_all));
+    o->run_ms = started_ms;
     CLIENT_TRY(json_array_size(hosts) > 0 ? assign_volumes(o, hosts) : CLIENT_FAILED);
     for (json_t *host = NULL; (host = next_host(hosts)) != NULL;) {
         (void)json_object_set(host, "tried_volumes", json_object_get(host, "volumes"));
@@ -648,8 +682,8 @@ static int choose_archive_host(struct offsite_command_context *o, const json_t *
     bool has_all = false;
     CLIENT_TRY(list_hosts(o, &hosts, &has_all));
     CLIENT_TRY(offsite_api_get_json(o, CLI_FLEET_NODES, &nodes));
-    *ret_host =
-        cli_row(hosts, "id", place_volume(hosts, json_object_get(nodes, "nodes"), volume).archive);
+    *ret_host = cli_row(
+        hosts, "id", place_volume(hosts, json_object_get(nodes, "nodes"), volume, false).archive);
     return *ret_host != NULL ? CLIENT_OK : CLIENT_FAILED;
 }
 

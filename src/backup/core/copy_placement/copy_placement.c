@@ -44,9 +44,11 @@ struct copy_placement copy_placement_choose(const struct copy_host *hosts, size_
 {
     const uint32_t first = choose_host(hosts, count, volume, 0);
     const uint32_t other = choose_host(hosts, count, volume, first);
-    struct copy_placement placement = {first, volume->is_replica ? other : 0, first};
+    bool has_space = false;
     for (size_t i = 0; i < count; i++) {
-        placement.archive = hosts[i].node == other && !hosts[i].is_full ? other : placement.archive;
+        has_space |= hosts[i].node == other && !hosts[i].is_full;
     }
-    return placement;
+    /* A replica group survives the loss of any node, so its backup must too. */
+    const bool has_second = volume->is_replica || (volume->wants_two_hosts && has_space);
+    return (struct copy_placement){first, has_second ? other : 0, has_space ? other : first};
 }

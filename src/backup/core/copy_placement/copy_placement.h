@@ -5,7 +5,9 @@
  *   2. The choice depends only on the volume's node while the hosts have space, so one backup has
  *      all volumes of a service.
  *   3. A volume that cannot be read stays with the host of its last backup, which keeps that data
- *      in each new backup. */
+ *      in each new backup.
+ *   4. With `wants_two_hosts`, no single node has all backups of a volume while two other nodes
+ *      have space. That second copy never makes a backup fail for space, or expire early. */
 #ifndef COPY_PLACEMENT_COPY_PLACEMENT_H
 #define COPY_PLACEMENT_COPY_PLACEMENT_H
 
@@ -24,12 +26,13 @@ struct copied_volume {
     uint32_t last_host; /* 0 if the volume has no backup on a node */
     bool is_readable;
     bool is_replica; /* it belongs to a replica group */
+    bool wants_two_hosts;
 };
 
 /* Node IDs, or 0 for none. */
 struct copy_placement {
     uint32_t first;
-    uint32_t second; /* a replica group survives the loss of any node, so its backup must too */
+    uint32_t second; /* gets the backups too, so that they survive the loss of `first` */
     /* for a write-ahead log; if possible not `first`, so that no lost node takes both histories */
     uint32_t archive;
 };
