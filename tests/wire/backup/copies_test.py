@@ -32,13 +32,13 @@ def node(number: int) -> FleetNode:
     return found
 
 
-def command(*args: str) -> list[str]:
-    return [PROGRAM, *args, "--addr", f"127.0.0.1:{node(1).http}"]
+def command(*args: str, number: int = 1) -> list[str]:
+    return [PROGRAM, *args, "--addr", f"127.0.0.1:{node(number).http}"]
 
 
-def flotilla(*args: str, code: int = 0) -> str:
+def flotilla(*args: str, code: int = 0, number: int = 1) -> str:
     """Runs without a PATH, so restic can only have run on a node."""
-    done = subprocess.run(command(*args), capture_output=True, text=True, timeout=600, stdin=subprocess.DEVNULL, check=False,
+    done = subprocess.run(command(*args, number=number), capture_output=True, text=True, timeout=600, stdin=subprocess.DEVNULL, check=False,
                           env={**crashes.environment(), "PATH": "/nonexistent"})
     check(done.returncode == code, f"{args} exited with {done.returncode}:\n{done.stdout}{done.stderr}")
     return done.stdout + done.stderr
@@ -188,6 +188,16 @@ def the_history_and_the_backups_outlast_a_node_with_copies() -> None:
     wait_until("the backup is recorded", lambda: backup_of("rows")["node_id"] == 2)
 
 
+def the_last_node_reads_its_copies_without_a_quorum() -> None:
+    node(1).kill()
+    try:
+        wait_until("node 2 has no leader", lambda: not node(2).status()["known_leader"], 120, 0.2)
+        check("rows" in flotilla("backups", "list", number=2), "the backups are not listed")
+        check("first\n" in flotilla("backups", "get", "rows", "row", number=2), "the file has other data")
+    finally:
+        node(1).start()
+
+
 def a_restarted_leader_gives_the_node_of_a_backup_time_to_respond() -> None:
     def record(member: FleetNode) -> Any:
         response = rig.ask(member.http, "GET", "/v1/flotilla/offsite")
@@ -228,6 +238,7 @@ if __name__ == "__main__":
             a_question_reaches_the_terminal,
             the_copies_outlast_the_schedule,
             the_history_and_the_backups_outlast_a_node_with_copies,
+            the_last_node_reads_its_copies_without_a_quorum,
             a_restarted_leader_gives_the_node_of_a_backup_time_to_respond,
         ])
     sys.exit(failed)

@@ -182,6 +182,7 @@ int backups_list(struct offsite_command_context *o)
     struct grid grid;
     json_t *listing = NULL;
     if (o->node != NULL) {
+        offsite_allow_stale_reads(o);
         CLIENT_TRY(offsite_api_get_json(o, CLI_VOLUMES, &listing));
     }
     o->volumes = json_object_get(listing, "volumes");

@@ -130,6 +130,7 @@ struct offsite_command_context {
     const char *cluster_id; /* of the cluster that is being backed up */
     uint64_t run_ms;        /* for OFFSITE_RUN_TAG; 0 for an off-site backup */
     bool pads_archives;     /* false while nodes of an older version must be able to restore */
+    bool reads_stale;       /* see offsite_allow_stale_reads */
     bool is_archive;        /* restic uses the location's archive of logs (wal_archive.h) */
     /* an array of everything that offsite_keep_json_until_exit was given */
     json_t *owned;
@@ -169,6 +170,9 @@ const char *offsite_format_age(struct offsite_command_context *o, const char *ut
 const char *offsite_format_current_time(struct offsite_command_context *o);
 /* Sends a GET request. The response lasts until the command ends. */
 int offsite_api_get_json(struct offsite_command_context *o, const char *target, json_t **ret_json);
+/* For a command that only reads. If the cluster has no leader, warns and makes that function read
+ * the node's own state. The copies on the nodes need no quorum. */
+void offsite_allow_stale_reads(struct offsite_command_context *o);
 
 int offsite_make_temp_dir(struct offsite_command_context *o);
 void offsite_remove_temp_dir(struct offsite_command_context *o);

@@ -109,8 +109,23 @@ const char *offsite_format_current_time(struct offsite_command_context *o)
     return offsite_sprintf(o, "%s", now);
 }
 
+void offsite_allow_stale_reads(struct offsite_command_context *o)
+{
+    json_t *status = client_try_get_json(o->client, "/v1/flotilla/status");
+    o->reads_stale = json_is_false(json_object_get(status, "known_leader"));
+    json_decref(status);
+    if (o->reads_stale) {
+        (void)client_fail(o->client, CLIENT_OK,
+                          "warning: the cluster has no leader, and an unreachable node may have "
+                          "newer backups");
+    }
+}
+
 int offsite_api_get_json(struct offsite_command_context *o, const char *target, json_t **ret_json)
 {
+    if (o->reads_stale) {
+        target = offsite_sprintf(o, "%s%cstale", target, strchr(target, '?') != NULL ? '&' : '?');
+    }
     CLIENT_TRY(client_json(o->client, bytes_of_str(target), ret_json));
     (void)offsite_keep_json_until_exit(o, *ret_json);
     return CLIENT_OK;

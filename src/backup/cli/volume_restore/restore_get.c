@@ -120,6 +120,7 @@ int volume_restore_get(struct offsite_command_context *o)
         return client_fail(o->client, CLIENT_FAILED, "cannot use standard output: %s",
                            strerrordesc_np(errno));
     }
+    offsite_allow_stale_reads(o);
     CLIENT_TRY(restore_plan_init(o, &plan));
     CLIENT_TRY(restore_resolve_argument(&plan, o->args[0], names));
     CLIENT_TRY(restore_choose_parts(&plan, names));

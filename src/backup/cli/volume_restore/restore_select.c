@@ -79,7 +79,8 @@ int restore_resolve_argument(const struct restore_plan *plan, const char *argume
     json_t *found = new_object(plan->o);
     struct cli_selection selection = {.service = argument};
     if (volume == NULL || is_used_by(volume, name) || is_used_by(volume, argument)) {
-        CLIENT_TRY(cli_select_services(plan->o->work, plan->project, argument, false, &selection));
+        CLIENT_TRY(cli_select_services(plan->o->work, plan->project, argument, plan->o->reads_stale,
+                                       &selection));
         JSON_IN_FOREACH (service, offsite_keep_json_until_exit(plan->o, selection.services)) {
             add_volumes_of_service(plan, client_text(service, "name"), found);
         }
