@@ -20,7 +20,7 @@ from typing import Any
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / "lib"))
 import crashes  # noqa: E402
 import rig  # noqa: E402
-from fleet_rig import Fleet, FleetNode  # noqa: E402
+from fleet_rig import RUN, Fleet, FleetNode  # noqa: E402
 from rig import check, wait_until  # noqa: E402
 
 PROGRAM = str(pathlib.Path(sys.argv[1]).resolve())
@@ -50,8 +50,8 @@ def backup_of(volume: str) -> dict[str, Any]:
 
 def deploy(name: str, number: int, **keys: object) -> None:
     variable = f"$VOLUME_{name.upper()}"
-    fleet.deploy(name, listen="none", volumes=[name], place={"require": [f"node={node(number).status()['node']['name']}"]},
-                 run=f"[ -e {variable}/row ] || echo first >{variable}/row; exec sleep 9999",
+    fleet.deploy(name, volumes=[name], place={"require": [f"node={node(number).status()['node']['name']}"]},
+                 run=f"[ -e {variable}/row ] || echo first >{variable}/row; {RUN}",
                  health={"ready": {"run": f"test -s {variable}/row"}}, **keys)
     fleet.wait_ready(name, 1)
 
@@ -190,10 +190,17 @@ def the_history_and_the_backups_outlast_a_node_with_copies() -> None:
 
 def the_last_node_reads_its_copies_without_a_quorum() -> None:
     node(1).kill()
+    wait_until("node 2 has no leader", lambda: not node(2).status()["known_leader"], 120, 0.2)
+    check("rows" in flotilla("backups", "list", number=2), "the backups are not listed")
+    check("first\n" in flotilla("backups", "get", "rows", "row", number=2), "the file has other data")
+
+
+def a_restore_refuses_while_the_service_runs_on_its_unreachable_node() -> None:
+    node(3).start()
     try:
-        wait_until("node 2 has no leader", lambda: not node(2).status()["known_leader"], 120, 0.2)
-        check("rows" in flotilla("backups", "list", number=2), "the backups are not listed")
-        check("first\n" in flotilla("backups", "get", "rows", "row", number=2), "the file has other data")
+        wait_until("only node 1 is unreachable", lambda: [row["state"] for row in node(2).members()] == ["unseen", "alive", "alive"], 120, 0.2)
+        output = flotilla("backups", "restore", "rows", "--yes", "--old-machine-is-off", code=1, number=2)
+        check("rows still accepts connections" in output, output)
     finally:
         node(1).start()
 
@@ -203,7 +210,6 @@ def a_restarted_leader_gives_the_node_of_a_backup_time_to_respond() -> None:
         response = rig.ask(member.http, "GET", "/v1/flotilla/offsite")
         return response.json() if response.status == 200 else {}
 
-    node(3).start()
     fleet.wait_settled()
     fleet.wait_query_connections()  # Tunnels use the same connections.
     with contextlib.ExitStack() as stack:
@@ -239,6 +245,7 @@ if __name__ == "__main__":
             the_copies_outlast_the_schedule,
             the_history_and_the_backups_outlast_a_node_with_copies,
             the_last_node_reads_its_copies_without_a_quorum,
+            a_restore_refuses_while_the_service_runs_on_its_unreachable_node,
             a_restarted_leader_gives_the_node_of_a_backup_time_to_respond,
         ])
     sys.exit(failed)

@@ -385,6 +385,7 @@ static int run_plan(const struct restore_plan *plan, bool is_offsite_command)
     CLIENT_TRY(o->options->node != NULL ? require_live_node(o, o->options->node) : CLIENT_OK);
     CLIENT_TRY(describe_targets(plan, is_offsite_command));
     CLIENT_TRY(confirm_plan(plan, is_offsite_command));
+    CLIENT_TRY(is_offsite_command ? CLIENT_OK : restore_require_silent_old_machines(plan));
     return run_locked(plan, replace_volumes);
 }
 

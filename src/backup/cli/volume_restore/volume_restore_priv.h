@@ -68,6 +68,11 @@ int restore_check_granted_sources(const struct restore_plan *plan, json_t *names
  * because a name can get another owner while the command waits for a reply or a lock. */
 int restore_check_granted_targets(const struct restore_plan *plan);
 
+/* ---- restore_old_machine.c ------------------------------------------------------------------- */
+
+/* Fails if a service of a target still accepts connections on the target's unreachable node. */
+int restore_require_silent_old_machines(const struct restore_plan *plan);
+
 /* ---- restore_own_dump.c ---------------------------------------------------------------------- */
 
 /* Adds the dump in the local file `path` as the part of the database among `names`, and removes the
