@@ -467,7 +467,8 @@ static int delete_unused_data(struct offsite_command_context *o, void *unused)
     return offsite_run_child(o, &prune);
 }
 
-/* Deletes the older half of the backups. Fails if the retention must keep all of them. */
+/* Deletes the older half of the backups. The first pass spares the last backup of each period, so
+ * that hourly and manual backups go before the history. Fails if all backups must be kept. */
 static int expire_older_half(struct offsite_command_context *o, void *unused)
 {
     json_t *before = NULL;
@@ -485,11 +486,16 @@ static int expire_older_half(struct offsite_command_context *o, void *unused)
     CLIENT_TRY(offsite_read_backup_index(o, newest, &index));
     *options = *o->options;
     o->options = options;
-    for (options->keep = count_complete(before) / 2; options->keep > 0; options->keep /= 2) {
-        CLIENT_TRY(offsite_delete_old_backups(o, index, newest));
-        CLIENT_TRY(offsite_list_snapshots_by_tag(o, OFFSITE_TAG, &after));
-        if (count_complete(after) < count_complete(before)) {
-            return CLIENT_OK;
+    o->repository = offsite_keep_json_until_exit(o, json_copy(o->repository));
+    for (int pass = 0; pass < 2; pass++) {
+        for (size_t keep = count_complete(before) / 2; keep > 0; keep /= 2) {
+            (void)json_object_set_new(o->repository, "newest_max", json_integer((json_int_t)keep));
+            options->keep = pass == 0 ? options->keep : keep;
+            CLIENT_TRY(offsite_delete_old_backups(o, index, newest));
+            CLIENT_TRY(offsite_list_snapshots_by_tag(o, OFFSITE_TAG, &after));
+            if (count_complete(after) < count_complete(before)) {
+                return CLIENT_OK;
+            }
         }
     }
     return CLIENT_FAILED;

@@ -241,6 +241,7 @@ static int apply_retention(struct offsite_command_context *o, struct retention *
     json_t *parts = NULL;
     r->schedule = is_explicit ? BYTES_LITERAL("") : text_of(o->repository, "schedule");
     r->keep = is_explicit ? o->options->keep : client_number(o->repository, "keep");
+    r->newest_max = client_number(o->repository, "newest_max");
     r->now_ms = loop_wall_clock();
     r->backups = read_backups(o, listed, cluster);
     r->count = json_array_size(listed);

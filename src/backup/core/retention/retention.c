@@ -65,6 +65,7 @@ static void select_by_periods(struct retention *r)
 {
     struct period_count complete = {0};
     struct period_count incomplete = {0};
+    const uint64_t newest = r->newest_max > 0 ? min_u64(r->newest_max, r->keep) : r->keep;
     for (size_t i = 0; i < r->successor_count && r->count > 0; i++) {
         const struct retention_backup *backup = &r->successors[i];
         /* The current repository may also have been in use before this one. */
@@ -78,7 +79,7 @@ static void select_by_periods(struct retention *r)
             backup->is_kept = true;
         } else if (backup->is_complete) {
             backup->is_kept =
-                count_backup(r, &complete, backup->time_ms) || complete.backups <= r->keep;
+                count_backup(r, &complete, backup->time_ms) || complete.backups <= newest;
         } else {
             backup->is_kept =
                 count_backup(r, &incomplete, backup->time_ms) && complete.periods < r->keep;

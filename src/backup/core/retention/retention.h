@@ -78,6 +78,7 @@ struct retention_index {
 struct retention {
     struct bytes schedule; /* if it is empty, each backup has its own period */
     uint64_t keep;
+    uint64_t newest_max; /* lowers the number of newest backups, but not of periods; 0 for none */
     clk_ms now_ms;
     struct retention_backup *backups; /* newest first */
     size_t count;

@@ -393,6 +393,29 @@ static void superseded_copies_expire_as_their_successors_accumulate(void **state
     assert_true(backups[3].is_kept && !backups[4].is_kept);
 }
 
+static void a_lower_number_of_newest_backups_spares_the_earlier_periods(void **state)
+{
+    (void)state;
+    struct retention_backup backups[5];
+    for (size_t i = 0; i < COUNT_OF(backups); i++) {
+        backups[i] =
+            (struct retention_backup){.id = bytes_of(&"abcde"[i], 1),
+                                      .time_ms = BEGIN_MS - (i < 3 ? i + 1 : (i - 1) * DAY_MS),
+                                      .is_own = true,
+                                      .is_complete = true};
+    }
+    struct retention retention = {.schedule = BYTES_LITERAL("@daily"),
+                                  .keep = 3,
+                                  .newest_max = 2,
+                                  .now_ms = BEGIN_MS,
+                                  .backups = backups,
+                                  .count = COUNT_OF(backups)};
+    retention_select(&retention);
+    for (size_t i = 0; i < COUNT_OF(backups); i++) {
+        assert_int_equal(backups[i].is_kept, i != 2);
+    }
+}
+
 static void a_part_that_no_backup_names_stays_for_a_week(void **state)
 {
     (void)state;
@@ -407,6 +430,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(no_promised_restore_point_disappears_in_years),
         cmocka_unit_test(superseded_copies_expire_as_their_successors_accumulate),
+        cmocka_unit_test(a_lower_number_of_newest_backups_spares_the_earlier_periods),
         cmocka_unit_test(a_part_that_no_backup_names_stays_for_a_week),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
