@@ -37,8 +37,9 @@ const verifyAction = ({ name }) => ({
   done: t`The backup of ${name} has passed verification.`,
 });
 
+/* For the command, a name that a volume shares with its service means all volumes of that service. */
 const restoreAction = ({ name, services }) => ({
-  title: t`Restore volume ${name}`,
+  title: services.some(one => one.name === name) ? t`Restore all volumes of the service ${name}` : t`Restore volume ${name}`,
   danger: t`The volume’s services are stopped, and its data is replaced. The replaced data is kept for 7 days, space permitting.`,
   fields: [
     { name: 'backup', label: t`Backup ID`, help: t`Leave empty for the newest backup. "flotilla backups list" shows the IDs.` },

@@ -240,6 +240,7 @@ export default {
   'Checks that the newest backup can be restored. The volume and its services are not changed.': '检查最新的备份能否恢复。数据卷及其服务不受影响。',
   'The backup of {0} has passed verification.': '{0} 的备份已通过验证。',
   'Restore volume {0}': '恢复数据卷 {0}',
+  'Restore all volumes of the service {0}': '恢复服务 {0} 的所有数据卷',
   'The volume’s services are stopped, and its data is replaced. The replaced data is kept for 7 days, space permitting.': '使用此数据卷的服务将停止，其数据将被替换。空间允许时，被替换的数据保留 7 天。',
   'Backup ID': '备份 ID',
   'Leave empty for the newest backup. "flotilla backups list" shows the IDs.': '留空则使用最新的备份。“flotilla backups list”可列出备份 ID。',

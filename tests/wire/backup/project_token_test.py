@@ -120,7 +120,7 @@ def the_console_has_the_same_operations() -> str | None:
 def nothing_of_another_project_or_of_the_cluster_is_reached() -> None:
     before = {name: row["directory"] for name, row in volumes().items()}
     for line, text in (("restore shop-api/ledger", "no such service"), ("restore -p shop-api ledger", DENIED), ("verify shop-api-books", "does not belong"),
-                       ("restore files", "does not control the service ledger"), ("restore shop-media --to shop-api/ledger", "does not control the volume"),
+                       ("restore files", "does not control the service ledger"), ("restore shop-media --to shop-api/ledger", "or that service does not exist"),
                        ("restore db --as copy", DENIED), ("restore --lost", DENIED), ("restore --stream MAIL", DENIED),
                        ("restore --secret shop/key", DENIED), ("verify --cluster 1", DENIED), ("get db --dump", DENIED), ("schedule", DENIED)):
         output = backups(line, code=1)

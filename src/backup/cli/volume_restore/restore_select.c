@@ -472,6 +472,7 @@ int restore_select_other_service(struct restore_plan *plan, json_t *names)
         return cli_usage(o->work->call, "--to needs one service, such as %s/db", to.project);
     }
     CLIENT_TRY(restore_find_backed_up_member(plan, &to.service));
+    CLIENT_TRY(backup_grant_check_service(o, plan->volumes, to.service));
     CLIENT_TRY(offsite_current_release(o, to.service, &release));
     const json_t *file = json_object_get(release, "file");
     plan->project = json_string_value(json_object_get(file, "project"));

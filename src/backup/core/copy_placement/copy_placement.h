@@ -7,7 +7,7 @@
  *   3. A volume that cannot be read stays with the host of its last backup, which keeps that data
  *      in each new backup.
  *   4. With `wants_two_hosts`, no single node has all backups of a volume while two other nodes
- *      have space. That second copy never makes a backup fail for space, or expire early. */
+ *      have space. A full node gets no second copy. */
 #ifndef COPY_PLACEMENT_COPY_PLACEMENT_H
 #define COPY_PLACEMENT_COPY_PLACEMENT_H
 

@@ -22,8 +22,9 @@ static void the_keys_of_common_applications_match(void **state)
 static void files_that_may_hold_loaded_data_do_not_match(void **state)
 {
     (void)state;
-    static const char *const PATHS[] = {"rows",     "keys.json", "keyspace",      "monkey",
-                                        "key/rows", "key.db",    "secret.db-wal", "api_key.ibd"};
+    static const char *const PATHS[] = {"rows",        "keys.json", "keyspace",      "monkey",
+                                        "key/rows",    "key.db",    "secret.db-wal", "api_key.ibd",
+                                        "api_key.MYD", "key.cmrk2"};
     for (size_t i = 0; i < COUNT_OF(PATHS); i++) {
         assert_false(key_file_matches(bytes_of_str(PATHS[i]), 32));
     }
