@@ -71,9 +71,9 @@ def an_upgrade_and_a_reload_arm_the_watchdog() -> None:
 def a_repair_stays_listed_after_a_reload() -> None:
     first = site.machines[0]
     server = unit(first, "MainPID")
-    first.run("kill", "-STOP", pid_of(first, "flotilla-filter"))
-    wait_named((first, "flotilla-filter", RESUMED))
-    first.run("systemctl", "reload", "flotilla")
+    pid = pid_of(first, "flotilla-filter")
+    # The reload comes before the server's next check, which would read the spawner's report.
+    first.sh(f"kill -STOP {pid}; sleep 0.1; while grep -q '(stopped)' /proc/{pid}/status; do sleep 0.01; done; systemctl reload flotilla")
     wait_until("a new server runs", lambda: unit(first, "MainPID") != server, LIMIT_S, 0.5)
     wait_named((first, "flotilla-filter", RESUMED))
 

@@ -413,5 +413,6 @@ void supervisor_hangs_close(struct supervisor *s)
 {
     problem_source_remove(s->controller.node, &s->hangs.problem_source);
     loop_timer_cancel(s->controller.loop, &s->hangs.timer);
+    spawner_await_inspection(s->deps.spawner);
     close_wireguard_query(&s->hangs);
 }

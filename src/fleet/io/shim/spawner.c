@@ -188,6 +188,18 @@ bool spawner_finish_inspection(struct spawner *spawner)
     return true;
 }
 
+void spawner_await_inspection(struct spawner *spawner)
+{
+    enum {
+        RESULT_WAIT_MS = 200
+    };
+
+    bool has_result = true;
+    while (has_result && !spawner_finish_inspection(spawner)) {
+        has_result = poll(&(struct pollfd){spawner->inspection, POLLIN, 0}, 1, RESULT_WAIT_MS) > 0;
+    }
+}
+
 void spawner_adopt(struct spawner *spawner, int fd)
 {
     if (!wire_peer_is_user_or_root(fd, 0)) {

@@ -82,6 +82,8 @@ bool spawner_kill(const struct spawner *spawner);
 /* Passes the results of shims_start_inspection to watchdog_report. Returns false while more results
  * may follow. */
 bool spawner_finish_inspection(struct spawner *spawner);
+/* Does the same before the server stops or hands over, and waits briefly for the last results. */
+void spawner_await_inspection(struct spawner *spawner);
 
 /* Runs the spawner and never returns if this process was started as a spawner; otherwise returns at
  * once. Call it first in main. */
