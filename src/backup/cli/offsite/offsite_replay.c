@@ -78,7 +78,7 @@ static int pipe_to_operation(struct offsite_command_context *o, const struct off
                              const char *label, const json_t *streams, const char *operation)
 {
     struct offsite_child_process_spec consumer = offsite_service_command_spec(
-        o, loader->name, offsite_sprintf(o, MANIFEST_POSTGRES_RECIPE "%s", operation),
+        o, loader->name, offsite_sprintf(o, MANIFEST_ARCHIVE_RECIPE "%s", operation),
         OFFSITE_NO_STAGES);
     int ends[2];
     if (pipe2(ends, O_CLOEXEC) != 0) {

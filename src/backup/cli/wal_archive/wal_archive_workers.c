@@ -67,9 +67,9 @@ static clk_ms convert_time(clk_ms reported_ms, clk_ms start_ms)
 static struct offsite_child_process_spec operation_spec(struct offsite_command_context *o,
                                                         const json_t *volume, const char *operation)
 {
-    return offsite_service_command_spec(
-        o, client_text(wal_archive_service_of(volume), "name"),
-        offsite_sprintf(o, MANIFEST_POSTGRES_RECIPE "%s", operation), OFFSITE_NO_STAGES);
+    return offsite_service_command_spec(o, client_text(wal_archive_service_of(volume), "name"),
+                                        offsite_sprintf(o, MANIFEST_ARCHIVE_RECIPE "%s", operation),
+                                        OFFSITE_NO_STAGES);
 }
 
 /* Returns a file with the operation's output, whose position is after the first line. The file

@@ -13,6 +13,7 @@
  * Flotilla (ADR 0208). */
 #define MANIFEST_RECIPE_COMMAND  "flotilla-recipe "
 #define MANIFEST_POSTGRES_RECIPE MANIFEST_RECIPE_COMMAND "postgres-1 "
+#define MANIFEST_ARCHIVE_RECIPE  MANIFEST_RECIPE_COMMAND "postgres-archive-1 "
 
 /* True for `database: postgres:VERSION` without `ha`. */
 bool manifest_is_single_postgres(const struct manifest *m);
