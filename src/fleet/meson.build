@@ -15,6 +15,7 @@ modules = [
   'lib/image_config',
   'lib/name_hints',
   'lib/page_check',
+  'lib/password_versions',
   'lib/project_scope',
   'lib/recipe',
   'lib/release_values',

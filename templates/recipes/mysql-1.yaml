@@ -10,6 +10,7 @@
     MYSQL_DATABASE: app
     MYSQL_PASSWORD: secret:{{data}}-password
     MYSQL_ROOT_PASSWORD: secret:{{data}}-root-password
+  password: {variable: MYSQL_PASSWORD, apply: flotilla-recipe mysql-password-1}
   provides:
     DATABASE_URL: &url mysql://app:${secret:{{data}}-password|url}@${{{NAME}}_HOST}:${{{NAME}}_PORT}/app
     {{NAME}}_URL: *url

@@ -1,5 +1,5 @@
 #!/bin/sh
-# Starts PostgreSQL with the given arguments, and gives the role "app" the password in the secret.
+# Starts PostgreSQL with the given arguments. postgres-password-1.sh then sets the passwords.
 set -eu
 umask 077
 [ "${1:-}" != postgres ] || shift
@@ -55,25 +55,10 @@ continue_upgrade() {
     fi
 }
 
-sql() {
-    PGOPTIONS='-c default_transaction_read_only=off' psql -Xq -v ON_ERROR_STOP=1 -d postgres "$@"
-}
-
-# In a database from before the recipes, "app" is the superuser, and there is no role "postgres".
-set_login() {
-    until pg_isready --quiet --username postgres --dbname postgres; do sleep 0.2; done
-    sql -U postgres -c '' 2>/dev/null || sql -U app -c 'CREATE ROLE postgres SUPERUSER LOGIN' || return
-    sql -U postgres <<'SQL'
-\set password `printf %s "$POSTGRES_PASSWORD"`
-ALTER ROLE app PASSWORD :'password';
-SQL
-}
-
 rm -f /dev/shm/has-login
 [ -e "$PGDATA" ] || [ ! -e "$PGDATA.replaced" ] || mv -T "$PGDATA.replaced" "$PGDATA" # see finish_upgrade
 continue_upgrade "$@"
 [ -e "$PGDATA/PG_VERSION" ] || initialize
 [ "$(cat "$PGDATA/PG_VERSION")" = "$(postgres --version | sed 's/^[^0-9]*\([0-9]*\).*/\1/')" ] ||
     fail "The data is of PostgreSQL $(cat "$PGDATA/PG_VERSION"). Put that version into the service file, and run flotilla deploy --upgrade-database."
-set_login && touch /dev/shm/has-login || kill -INT $$ &
 exec postgres -h '*' "$@"

@@ -11,11 +11,12 @@
     POSTGRES_PASSWORD: secret:{{data}}-password
     PGDATA: /var/lib/postgresql/pgdata
     PGUSER: app
+  password: {variable: POSTGRES_PASSWORD, apply: flotilla-recipe postgres-password-1}
   provides:
-    DATABASE_URL: &url postgresql://app:${secret:{{data}}-password|url}@${{{NAME}}_HOST}:${{{NAME}}_PORT}/app
+    DATABASE_URL: &url postgresql://app${secret:{{data}}-password|login_suffix}:${secret:{{data}}-password|url}@${{{NAME}}_HOST}:${{{NAME}}_PORT}/app
     {{NAME}}_URL: *url
     SPRING_DATASOURCE_URL: jdbc:postgresql://${{{NAME}}_HOST}:${{{NAME}}_PORT}/app
-    SPRING_DATASOURCE_USERNAME: app
+    SPRING_DATASOURCE_USERNAME: app${secret:{{data}}-password|login_suffix}
     SPRING_DATASOURCE_PASSWORD: secret:{{data}}-password
   container:
     entrypoint: [sh, -c, '@postgres-1.start.sh', postgres]

@@ -7,6 +7,7 @@
   generate_secrets: [{{data}}-password]
   env:
     REDISCLI_AUTH: secret:{{data}}-password
+  password: {variable: REDISCLI_AUTH, apply: flotilla-recipe redis-password-1}
   provides:
     REDIS_URL: &url redis://default:${secret:{{data}}-password|url}@${{{NAME}}_HOST}:${{{NAME}}_PORT}
     {{NAME}}_URL: *url

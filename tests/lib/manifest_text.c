@@ -24,6 +24,11 @@ static void write_value(struct writer *w, const struct shape_field *field, struc
         while (text_next_item(&value, &item)) {
             write_blob(w, item);
         }
+    } else if (field->kind == SHAPE_MAP) { /* NAME:TEXT,NAME:TEXT */
+        while (text_next_item(&value, &item)) {
+            write_blob(w, bytes_of(item.data, bytes_find(item, ':')));
+            write_blob(w, bytes_from(item, bytes_find(item, ':') + 1));
+        }
     } else {
         CHECK(shape_number(field, field->kind, value, &number, &why) == ERR_OK);
         write_varint(w, number);

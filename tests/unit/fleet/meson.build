@@ -9,7 +9,7 @@ endforeach
 
 rows = [
   {'layer': 'core', 'names': ['fleet', 'lifecycle', 'rollout', 'rollout_order', 'rollout_sidecar', 'rollout_anonymous',
-    'rollout_adaptive', 'rollout_rivals', 'scale', 'secret_store'], 'with': core_rigs,
+    'rollout_adaptive', 'rollout_password', 'rollout_rivals', 'scale', 'secret_store'], 'with': core_rigs,
     'timeout': 180},
   {'layer': 'core', 'names': ['eviction', 'manifest_env', 'manifest_password', 'manifest_project', 'rollout_mass_failure',
     'lifecycle_hang', 'stack_trace']},

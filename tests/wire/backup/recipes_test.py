@@ -4,6 +4,7 @@
 import gzip
 import pathlib
 import re
+import shlex
 import subprocess
 import sys
 
@@ -21,15 +22,38 @@ PROGRAM = pathlib.Path(sys.argv[1]).resolve()
 PASSWORD = "p@ss/w:o'r\"d #%\\ $x`id`é"
 FILL_CONNECTIONS = 'for n in $(seq 12); do sleep 600 | psql "$DATABASE_URL" >/dev/null 2>&1 & done; wait'
 
+# Connects ten times a second for as long as its instance runs, and prints each failure.
+CALLER = """  caller:
+    run: 'while sleep 0.1; do %s >/dev/null || echo CALL-FAILED; done'
+    listen: none
+    needs: [db]
+    rollout: {healthy: 1s, watch: off}
+"""
+
+
+def change_password_under_load(site: DatabaseSite, call: str, variable: str, passwords: tuple[str, ...] = (PASSWORD,)) -> None:
+    """`call` is a command that logs in with the password in `variable`."""
+    site.edit_file("  db:\n", CALLER % call.replace("'", "''") + "  db:\n")
+    site.run("deploy")
+    server = site.shell("db", "echo $INSTANCE; stat -c %y /proc/1")
+    for password in passwords:
+        old = {variable: site.shell("web", f'printf %s "${variable}"')}
+        check("warning" not in site.run("secret", "set", "db-password", given=password), "the command warns")
+        site.shell("web", call)
+        rig.wait_until("the old password is rejected",
+                       lambda: "rejected" in site.shell("web", f"{variable}={shlex.quote(old[variable])}; {call} || echo rejected"), 60, 0.3)
+    check(site.shell("db", "echo $INSTANCE; stat -c %y /proc/1") == server, "the database has restarted")
+    output = site.run("logs", "caller")
+    check("CALL-FAILED" not in output, output)
+    site.run("remove", "caller", "--yes")
+    site.edit_file(CALLER % call.replace("'", "''"), "")
+
 
 def postgres_has_no_superuser_for_the_application_and_takes_any_password() -> None:
     with deployed(PROGRAM, "postgres") as site:
         site.sql("CREATE EXTENSION citext; CREATE TABLE orders AS SELECT 7 AS n; CREATE DATABASE test_app")
         check("pg_execute_server_program" in site.sql("COPY orders FROM PROGRAM 'echo 1'", succeeds=False), "the application runs programs")
-        old = site.shell("web", 'echo "$DATABASE_URL"')
-        site.run("secret", "set", "db-password", given=PASSWORD)
-        check(site.sql("TABLE orders") == "7", "the row is lost")
-        site.shell("web", f"psql -c '' '{old}'", succeeds=False)
+        change_password_under_load(site, """psql -c 'TABLE orders' "$DATABASE_URL\"""", "DATABASE_URL")
 
         site.edit_file("  db:\n", "  pg:\n")
         site.edit_file("[db]", "[pg]")
@@ -39,6 +63,37 @@ def postgres_has_no_superuser_for_the_application_and_takes_any_password() -> No
         check(site.sql("TABLE orders") == "7", "the rename has lost the row")
         site.file.write_text(f"edition: 2\n{database_site.APPLICATION}  db: {{database: 'postgres:15', ha: true}}\n")
         check('a database without "ha"' in site.run("deploy", code=1), "the members would start on the files of another image")
+
+
+def postgres_logins_act_as_the_application_and_survive_a_crash() -> None:
+    with deployed(PROGRAM, "postgres") as site:
+        site.sql("ALTER ROLE app SET work_mem = '9MB'")
+        site.run("secret", "set", "db-password", given="second-password")
+        check(site.sql("SELECT session_user, current_user; SHOW work_mem") == "app_v2|app\n9MB", "the login is not the application")
+        site.shell("web", 'psql -v ON_ERROR_STOP=1 "$DATABASE_URL"', "SET ROLE NONE; CREATE TABLE orders AS SELECT 7 AS n;")
+        change_password_under_load(site, """psql -c '' "$DATABASE_URL\"""", "DATABASE_URL", (PASSWORD, "fourth-password"))
+        check(site.sql("ALTER TABLE orders ADD m int; SELECT n FROM orders") == "7", "a later login cannot change the table")
+        rig.wait_until("old logins are dropped", lambda: site.sql("SELECT rolname FROM pg_roles WHERE rolname ~ '^app_'") == "app_v4", 30, 0.3)
+
+        site.shell("db", "pg_ctl stop --mode immediate --no-wait; sleep 60", succeeds=False)
+        rig.wait_until("the database is back", lambda: "" == site.shell("web", """psql -c '' "$DATABASE_URL" 2>&1 || true"""), 60, 0.3)
+        check(site.shell("db", 'PGPASSWORD=fourth-password psql -h 127.0.0.1 -c "" && echo "$POSTGRES_PASSWORD"') == "fourth-password", "an old password is back")
+
+        # This service becomes ready only if it can log in as "app".
+        site.edit_file("  db:\n", """  fixed:
+    run: psql -c '' -U app -h $DB_HOST -p $DB_PORT && exec sleep 1000
+    env: {PGPASSWORD: 'secret:db-password'}
+    listen: none
+    needs: [db]
+    rollout: {healthy: 3s, watch: off}
+  db:
+""")
+        site.run("deploy")
+        check("with a fixed user name" in site.run("secret", "set", "db-password", given="fifth-password"), "the failed connections are not announced")
+
+        output = site.run("secret", "set", "db-password", given="x" * 3000, code=1)
+        check("the limit of 500 bytes" in output, output)
+        check(site.sql("SELECT n FROM orders") == "7", "the failed change has locked the application out")
 
 
 def a_hand_written_postgres_is_not_replaced_by_an_empty_one() -> None:
@@ -183,7 +238,8 @@ def mariadb_takes_any_password_and_loads_dumps() -> None:
             return site.shell("web", 'MYSQL_PWD=$SPRING_DATASOURCE_PASSWORD mariadb --no-defaults -N -h "$DB_HOST" -P "$DB_PORT" -u app app', text)
 
         sql("CREATE TABLE orders AS SELECT 7 AS n; CREATE VIEW total AS SELECT sum(n) FROM orders")
-        site.run("secret", "set", "db-password", given=PASSWORD)
+        change_password_under_load(site, "MYSQL_PWD=$SPRING_DATASOURCE_PASSWORD mariadb --no-defaults -h $DB_HOST -P $DB_PORT -u app -e 'SELECT 1'",
+                                   "SPRING_DATASOURCE_PASSWORD")
         dump = site.shell("db", "MYSQL_PWD=$MYSQL_ROOT_PASSWORD mariadb-dump -u root app")
         sql("INSERT INTO orders VALUES (8)")
         site.run("backups", "schedule")
@@ -204,7 +260,7 @@ def mariadb_takes_any_password_and_loads_dumps() -> None:
 def redis_takes_any_password_and_is_restored() -> None:
     with deployed(PROGRAM, "redis") as site:
         site.shell("web", 'redis-cli -u "$REDIS_URL" set a 1')
-        site.run("secret", "set", "db-password", given=PASSWORD)
+        change_password_under_load(site, 'redis-cli --no-auth-warning -u "$REDIS_URL" ping | grep PONG', "REDIS_URL")
         site.run("backups", "schedule")
         site.run("backups", "now")
         site.run("backups", "verify", "db")
@@ -219,6 +275,7 @@ if __name__ == "__main__":
     if not database_site.has_requirements():
         sys.exit(rig.skip_all(database_site.REQUIREMENTS))
     sys.exit(machines.run_cases([postgres_has_no_superuser_for_the_application_and_takes_any_password,
+                                 postgres_logins_act_as_the_application_and_survive_a_crash,
                                  a_hand_written_postgres_is_not_replaced_by_an_empty_one,
                                  postgres_is_dumped_without_free_connections_and_keeps_its_settings,
                                  modernize_keeps_the_data_and_the_backups_of_a_pasted_postgres,

@@ -38,6 +38,8 @@ static const struct key_help {
     KEY("proxy", "", "Keys for the proxy of a database with `ha`"),
     KEY("renamed_from", "", "The first name of a `database`, which then keeps its volume and its secrets"),
     KEY("provides", "", "Map of [variables](../guides/databases.md#connect-an-application) for the file's services that have this one in `needs`, which also start after it. With this key, `${project}` in `needs` and `env` is the project's or environment's name"),
+    KEY("password.variable", "", "A variable of `env` whose secret a container [takes without a restart](#passwords-without-a-restart)"),
+    KEY("password.apply", "", "Command that makes the server in the container accept the passwords in `$FLOTILLA_PASSWORDS`"),
     KEY("files", "", "Secrets to provide as in-memory files; each variable holds the path of its file"),
     KEY("needs", "", "[Dependencies](#dependencies) whose addresses and permissions the service receives: `SERVICE`, `queue:STREAM`, `subject:SUBJECT`, `registry:PROTOCOL`, `key:PREFIX`, `znode:PATH` or `register:NAME`"),
     KEY("user", "[its own](../guides/deployments.md#isolation)", "The node's user or one of its `--run-as` users; setting it also gives a private `/tmp`"),

@@ -120,6 +120,14 @@ static void print_stored_secret(const struct cli_work *work, const json_t *secre
     if (cli_fleet_field_is_truthy(secret, "unused")) {
         cli_fleet_print(work, "%s: nothing uses this version, so nothing was restarted", path);
     }
+    if (cli_fleet_field_is_truthy(secret, "has_fixed_user") &&
+        cli_fleet_field_is_truthy(secret, "changed") && !work->options.json) {
+        (void)client_fail(&work->client, CLIENT_OK,
+                          "warning: a service uses %s with a fixed user name, so new connections "
+                          "fail until it has restarted. To avoid that next time, append "
+                          "${secret:%s|login_suffix} to the user name",
+                          path, path);
+    }
 }
 
 static int print_redeployed_services(const struct cli_work *work, const json_t *answer)

@@ -133,6 +133,7 @@ static void close_supervisor(struct controller *controller)
     changed_keys_clear(s, &s->catalog);
     loop_timer_cancel(controller->loop, &s->heartbeat_timer);
     loop_timer_cancel(controller->loop, &s->identities_timer);
+    loop_timer_cancel(controller->loop, &s->passwords_timer);
     loop_timer_cancel(controller->loop, &s->evaluate_timer);
     supervisor_isolation_close(s);
     s->closing = s->shims != NULL ? 2 : 1;

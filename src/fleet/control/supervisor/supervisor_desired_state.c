@@ -303,6 +303,7 @@ void supervisor_on_fleet_change(struct controller *controller, const struct appl
     struct fleet_row row;
     s->rows.index = change->index;
     supervisor_schedule_identities(s);
+    supervisor_schedule_passwords(s);
     if (change->below) {
         supervisor_reread_desired_state(s, NULL);
         supervisor_reread_volumes(s);

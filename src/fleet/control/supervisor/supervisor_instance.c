@@ -239,6 +239,7 @@ static void evaluate_instance(struct supervised_instance *it)
     supervised_sync_registration(it, step.is_registered);
     execute_lifecycle_step(it, &step);
     supervised_probes_schedule(it);
+    supervised_follow_password(it);
     if (!list_linked(&it->due)) {
         supervised_queue_report(it);
     }

@@ -311,6 +311,17 @@ static struct bytes name_of_mask(uint32_t item, size_t rest, char dest[MASK_NAME
     return bytes_of_str(dest);
 }
 
+/* A suffix is no secret, so the shim must not get it as a mask. */
+static void note_login_suffix(struct launch_context *launch, struct reader *pins, struct bytes name)
+{
+    struct secret_reference pin;
+    char suffix[sizeof("_v4294967295")] = "";
+    if (secret_store_read_reference(pins, &pin) && pin.version > 1) {
+        (void)snprintf(suffix, sizeof(suffix), "_v%u", pin.version);
+    }
+    append_variable(launch, &launch->from_needs, name, bytes_of_str(suffix), SHIM_PLAIN);
+}
+
 /* Adds `env` or `files`. The references within a value stay until expand_env_values, and each
  * secret among them is added as a mask. */
 static enum err add_manifest_variables(struct launch_context *launch, struct table_txn *txn,
@@ -329,7 +340,9 @@ static enum err add_manifest_variables(struct launch_context *launch, struct tab
         struct bytes rest = m->expand_env && !are_files ? item->text : bytes_of(NULL, 0);
         for (struct manifest_env_part part; manifest_env_next_part(m, &rest, &part);) {
             char name[MASK_NAME_MAX];
-            if (part.kind == MANIFEST_ENV_SECRET) {
+            if (part.filter == MANIFEST_ENV_LOGIN_SUFFIX) {
+                note_login_suffix(launch, pins, name_of_mask(i, rest.len, name));
+            } else if (part.kind == MANIFEST_ENV_SECRET) {
                 TRY(add_secret(launch, txn, pins, part.text, name_of_mask(i, rest.len, name),
                                SHIM_MASK));
             }
@@ -382,13 +395,15 @@ static bool write_expanded_value(const struct launch_context *launch, uint32_t i
             write_raw(w, part.text);
             continue;
         }
+        const struct buf *list =
+            part.filter == MANIFEST_ENV_LOGIN_SUFFIX ? &launch->from_needs : &launch->variables;
         const struct shim_env_variable *found =
             part.kind == MANIFEST_ENV_SECRET
-                ? find_variable(&launch->variables, name_of_mask(index, rest.len, name))
+                ? find_variable(list, name_of_mask(index, rest.len, name))
                 : find_referenced(launch, part.text);
         if (found == NULL) {
             write_raw(w, bytes_of(part.text.data - strlen("${"), part.text.len + strlen("${}")));
-        } else if (!part.is_for_url) {
+        } else if (part.filter != MANIFEST_ENV_URL) {
             write_raw(w, found->value);
         } else if (w->err == ERR_OK) {
             w->err = text_percent_encode(found->value, "", w->to);
@@ -720,6 +735,7 @@ static struct shim_spec build_shim_spec(struct launch_context *launch)
         .files = m->limit.files,
         .disk_limit = m->limit.disk,
         .is_scratch = m->backup.scratch,
+        .takes_updates = m->password.variable.len > 0,
         .disk_reserve = supervisor_read_disk_reserve(it->supervisor),
         .node_memory = it->supervisor->cfg.memory,
         .writable = list_writable_dirs(launch),

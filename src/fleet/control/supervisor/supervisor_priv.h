@@ -20,6 +20,7 @@
  *   supervisor_eviction.c       reports of instances that were stopped for their disk use
  *   supervisor_hangs.c          whether the node's helper processes and instances make progress
  *   supervisor_probe.c          readiness and liveness probes
+ *   supervisor_password.c       new passwords for running servers
  *   supervisor_registration.c   registration in the service registry
  *   supervisor_exec.c           `flotilla exec` and `flotilla connect`
  *   supervisor_report.c         the REPORT and OFFER commands
@@ -128,6 +129,16 @@ struct supervised_progress {
     struct err_note text; /* describes the hang, if there is one */
 };
 
+/* The state of supervisor_password.c for the current process of an instance. */
+struct supervised_password {
+    uint32_t release;   /* the last one for which a check was scheduled */
+    uint64_t requested; /* a hash of the values that password.apply has got; 0 after a failure */
+    uint32_t failures;  /* in a row */
+    clk_ns retry_at;
+    struct err_note text_of_success; /* of the command that is running */
+    struct err_note text;            /* for the report */
+};
+
 /* A rate limiter that allows bursts (the virtual scheduling algorithm of ITU-T I.371). */
 struct rate_limiter {
     clk_ns until;
@@ -207,6 +218,7 @@ struct supervised_instance {
 
     struct supervised_probe probes[LIFECYCLE_PROBES];
     struct supervised_progress progress;
+    struct supervised_password password;
     bool is_starting;
     bool is_on_trial;       /* true while the instance's release is in the phase FLEET_PLACING */
     bool is_verified;       /* true once the request of verify_route has passed */
@@ -364,6 +376,9 @@ struct supervisor {
     struct loop_timer identities_timer;
     clk_ns identities_at; /* earliest time at which the identities are published again */
 
+    struct loop_timer passwords_timer;
+    bool has_passwords; /* true if a running instance may have the key `password` */
+
     struct problem_source problem_source;
     struct recent_eviction evictions[SUPERVISOR_EVICTIONS_KEPT];
 };
@@ -436,6 +451,14 @@ void supervised_retry_or_give_up(struct supervised_instance *it, enum err err,
 
 /* supervisor_launch.c */
 void supervised_launch(struct supervised_instance *it);
+
+/* supervisor_password.c */
+/* Call this when rows have changed, which may have changed the versions that are in use. */
+void supervisor_schedule_passwords(struct supervisor *s);
+/* Schedules a check if the instance has a new process or a new release. */
+void supervised_follow_password(struct supervised_instance *it);
+void supervised_on_password_result(struct supervised_instance *it, bool has_succeeded,
+                                   struct bytes output);
 
 /* supervisor_container.c */
 /* Completes `spec` if the instance is a container. The additions are allocated in `arena`. */

@@ -119,6 +119,9 @@ static struct fleet_row build_instance_report(const struct supervised_instance *
         row.report.text = direct_callers_describe_wait(&it->callers, &it->lifecycle, texts->wait);
     } else if (it->lifecycle.hang.verdict != HANG_NONE) {
         row.report.text = bytes_of_str(it->progress.text.text);
+    } else if (it->password.text.text[0] != '\0' &&
+               (it->state == FLEET_READY || it->password.failures > 0)) {
+        row.report.text = bytes_of_str(it->password.text.text);
     } else if (it->callers.has_own_znode && it->state == FLEET_READY) {
         row.report.text = BYTES_LITERAL(FLEET_HAS_OWN_ZNODE);
     } else if (it->callers.is_withheld && it->state == FLEET_READY) {

@@ -299,6 +299,7 @@ static void apply_shim_status(struct supervised_instance *it)
         return;
     }
     supervised_probes_cancel(it);
+    it->password = (struct supervised_password){0};
     supervisor_schedule_identities(it->supervisor);
     if (it->manifest.user.len > 0) {
         supervisor_schedule_offer(it->supervisor); /* the node's warning depends on the status */
@@ -428,6 +429,8 @@ static void on_shim_probed(void *self, struct shim *shim, const struct shim_prob
         const struct bytes silent = BYTES_LITERAL("the probe command failed without output");
         supervised_on_probe_result(it, (enum lifecycle_probe_kind)probed->probe, probed->passed,
                                    probed->text.len > 0 ? probed->text : silent);
+    } else if (it != NULL && probed->probe == SHIM_UPDATE_PROBE) {
+        supervised_on_password_result(it, probed->passed, probed->text);
     }
 }
 

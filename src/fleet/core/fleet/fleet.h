@@ -314,6 +314,11 @@ struct fleet_instance_report {
 #define FLEET_NOT_MEASURED "nothing was measured"
 /* Begins the `text` of an instance that has failed verify_route. */
 #define FLEET_NOT_VERIFIED "verify_route: "
+/* Begins the `text` of a ready instance with the key `password`, once that secret has changed. The
+ * versions that the instance accepts follow, the newest first, as in " 3, 2". */
+#define FLEET_ACCEPTS_PASSWORD "accepts the password of version"
+/* Begins the `text` of an instance in which password.apply keeps failing. */
+#define FLEET_PASSWORD_FAILED "cannot set the password: "
 
 static inline bool fleet_awaits_callers(const struct fleet_instance_report *report)
 {

@@ -1,7 +1,10 @@
 /* Compares the contents of releases. See fleet_release.h. */
 #include "fleet/fleet_release.h"
 
+#include "manifest/manifest_env.h"
+#include "manifest/manifest_project.h"
 #include "manifest/manifest_volume.h"
+#include "secret_store/secret_store.h"
 
 bool fleet_release_is_hint(const struct shape_field *field)
 {
@@ -76,11 +79,56 @@ static bool have_same_volume_locks(struct bytes a, struct bytes b)
     return is_same;
 }
 
+/* Returns the secret that the instances take without a restart. Its path is empty if there is none,
+ * or if another variable has the secret too. */
+static struct secret_reference find_password(const struct fleet_release *release,
+                                             const struct manifest *manifest)
+{
+    struct secret_reference name;
+    if (!secret_store_parse_reference(manifest_env_password(manifest), &name) ||
+        secret_store_count_pins(release->secrets, name.path) != 1) {
+        return (struct secret_reference){BYTES_LITERAL(""), 0};
+    }
+    name.version = secret_store_pinned_version(release->secrets, name.path);
+    return name;
+}
+
+uint32_t fleet_release_password_version(const struct fleet_release *release,
+                                        const struct manifest *manifest)
+{
+    return find_password(release, manifest).version;
+}
+
+/* For releases that are alike, and therefore name the same secrets in the same order. */
+static bool differ_only_in_password(const struct fleet_release *a, const struct fleet_release *b)
+{
+    struct arena arena;
+    struct manifest manifest;
+    struct secret_reference pin;
+    struct secret_reference other;
+    const char *reason = NULL;
+    if (!manifest_row_has(a->manifest, offsetof(struct manifest, password), NULL)) {
+        return false;
+    }
+    manifest_arena_init(&arena);
+    bool is_same = manifest_load(a->manifest, &arena, &manifest, &reason) == ERR_OK;
+    const struct bytes path = is_same ? find_password(a, &manifest).path : BYTES_LITERAL("");
+    struct reader right = reader_of(b->secrets);
+    for (struct reader left = reader_of(a->secrets);
+         is_same && secret_store_read_reference(&left, &pin);) {
+        is_same = secret_store_read_reference(&right, &other) && bytes_eq(pin.path, other.path) &&
+                  (pin.version == other.version || bytes_eq(pin.path, path));
+    }
+    arena_done(&arena);
+    return is_same && reader_left(&right) == 0;
+}
+
 bool fleet_releases_share_instances(const struct fleet_release *a, const struct fleet_release *b)
 {
     if (a->hash.len > 0 && bytes_eq(a->hash, b->hash)) {
         return true;
     }
-    return bytes_eq(a->secrets, b->secrets) && are_alike(a, b, IGNORE_SCALE) &&
+    return are_alike(a, b, IGNORE_SCALE) &&
+           (bytes_eq(a->secrets, b->secrets) || differ_only_in_password(a, b)) &&
            have_same_volume_locks(a->manifest, b->manifest);
 }

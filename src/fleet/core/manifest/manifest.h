@@ -331,6 +331,13 @@ struct manifest_static {
     struct shape_list immutable; /* directories in which a file's content never changes */
 };
 
+/* How a running container takes a new password (ADR 0213). */
+struct manifest_password {
+    bool given;
+    struct bytes variable; /* the entry of `env` that has the password */
+    struct bytes apply;    /* the command that makes the server accept the versions in use */
+};
+
 /* How the service's volumes are backed up. The commands run inside the service. */
 struct manifest_backup {
     bool given;
@@ -448,6 +455,7 @@ struct manifest {
     clk_ns expires;   /* a preview is removed this long after its last deployment; 0 for never */
     /* set by the node in edition 2: the entries of `needs` that name what another project owns */
     struct shape_list borrowed_needs;
+    struct manifest_password password;
 };
 
 static inline bool manifest_is_second_edition(const struct manifest *m)

@@ -1,6 +1,7 @@
 /* Parses and validates the `container` keys. See manifest_container.h. */
 #include "manifest/manifest_container.h"
 
+#include "manifest/manifest_env.h"
 #include "text/text.h"
 
 #define DIGITS  "0123456789"
@@ -330,6 +331,9 @@ static bool fits_probe_command_size_limit(const struct shape_list *args)
 const char *manifest_validate_container(const struct manifest *m)
 {
     const struct manifest_health *health = &m->health;
+    if (m->password.given && (!manifest_is_container(m) || manifest_env_password(m).len == 0)) {
+        return "\"password\" needs a container, and a \"variable\" that \"env\" sets";
+    }
     if (!manifest_is_container(m)) {
         return m->container.given ? "\"container\" needs \"image\" or \"build\""
                : health->worker_after != 0

@@ -5,7 +5,7 @@
 #include "manifest/manifest_project.h"
 #include "text/text.h"
 
-#define URL_FILTER "|url"
+static const char *const FILTERS[MANIFEST_ENV_FILTERS] = {"", "|url", "|login_suffix"};
 
 enum {
     REFERENCE_MAX = 512 /* more than the name of any variable or secret */
@@ -64,9 +64,11 @@ static struct manifest_env_part parse_reference(const struct manifest *manifest,
     part.text = bytes_from(bytes_of(text.data, bytes_find(text, '}')), 2);
     if (bytes_has_prefix(part.text, MANIFEST_SECRET)) {
         part.kind = MANIFEST_ENV_SECRET;
-        part.is_for_url =
-            bytes_eq_str(bytes_from(part.text, bytes_find(part.text, '|')), URL_FILTER);
-        part.text.len -= part.is_for_url ? strlen(URL_FILTER) : 0;
+        const struct bytes given = bytes_from(part.text, bytes_find(part.text, '|'));
+        for (enum manifest_env_filter i = MANIFEST_ENV_URL; i < MANIFEST_ENV_FILTERS; i++) {
+            part.filter = bytes_eq_str(given, FILTERS[i]) ? i : part.filter;
+        }
+        part.text.len -= strlen(FILTERS[part.filter]);
     } else if (manifest_env_is_from_needs(manifest, part.text)) {
         part.kind = MANIFEST_ENV_VARIABLE;
     }
@@ -81,7 +83,7 @@ bool manifest_env_next_part(const struct manifest *manifest, struct bytes *rest,
     }
     const size_t escape = bytes_has_prefix(*rest, BYTES_LITERAL("$$")) ? 1 : 0;
     struct manifest_env_part part = parse_reference(manifest, bytes_from(*rest, escape));
-    size_t len = escape + part.text.len + strlen(part.is_for_url ? "${" URL_FILTER "}" : "${}");
+    size_t len = escape + part.text.len + strlen(FILTERS[part.filter]) + strlen("${}");
     if (part.kind == MANIFEST_ENV_LITERAL) {
         len = 1 + bytes_find(bytes_from(*rest, 1), '$');
         part.text = bytes_of(rest->data, len);
@@ -115,17 +117,27 @@ bool manifest_env_has(const struct manifest *manifest, enum manifest_env_kind ki
     return false;
 }
 
-bool manifest_env_has_url_filter(const struct manifest *manifest)
+bool manifest_env_has_filter(const struct manifest *manifest)
 {
     for (uint32_t i = 0; i < manifest->env.count; i++) {
         struct bytes rest = manifest->env.at[i].text;
         for (struct manifest_env_part part; manifest_env_next_part(manifest, &rest, &part);) {
-            if (part.is_for_url) {
+            if (part.filter != MANIFEST_ENV_UNFILTERED) {
                 return true;
             }
         }
     }
     return false;
+}
+
+struct bytes manifest_env_password(const struct manifest *manifest)
+{
+    for (uint32_t i = 0; i < manifest->env.count; i++) {
+        if (bytes_eq(manifest->env.at[i].name, manifest->password.variable)) {
+            return manifest->env.at[i].text;
+        }
+    }
+    return BYTES_LITERAL("");
 }
 
 bool manifest_env_gets_cli_token(const struct manifest *manifest)

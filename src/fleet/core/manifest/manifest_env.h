@@ -15,11 +15,19 @@ enum manifest_env_kind {
     MANIFEST_ENV_SECRET
 };
 
+/* What follows a "|" in a reference to a secret. */
+enum manifest_env_filter {
+    MANIFEST_ENV_UNFILTERED,
+    MANIFEST_ENV_URL,          /* the value is percent-encoded */
+    MANIFEST_ENV_LOGIN_SUFFIX, /* no value, but "_v2" for version 2, and nothing for version 1 */
+    MANIFEST_ENV_FILTERS
+};
+
 struct manifest_env_part {
     enum manifest_env_kind kind;
     /* A slice of the value: the text to pass, the variable's name, or "secret:PATH". */
     struct bytes text;
-    bool is_for_url; /* written as ${secret:PATH|url}, so the value is percent-encoded */
+    enum manifest_env_filter filter;
 };
 
 /* Removes the first part from `*rest`. Returns false if `*rest` is empty. */
@@ -30,8 +38,10 @@ bool manifest_env_value_has(const struct manifest *manifest, struct bytes value,
                             enum manifest_env_kind kind);
 /* Likewise, for any value of `env`. */
 bool manifest_env_has(const struct manifest *manifest, enum manifest_env_kind kind);
-/* True if a value has a part with `is_for_url`, which nodes know from feature level 6. */
-bool manifest_env_has_url_filter(const struct manifest *manifest);
+/* True if a value has a part with a filter, which nodes know from feature level 6. */
+bool manifest_env_has_filter(const struct manifest *manifest);
+/* Returns the value of the variable that password.variable names; empty if there is none. */
+struct bytes manifest_env_password(const struct manifest *manifest);
 /* True if `needs` may set the variable `name`. */
 bool manifest_env_is_from_needs(const struct manifest *manifest, struct bytes name);
 

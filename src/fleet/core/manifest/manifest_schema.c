@@ -429,6 +429,12 @@ static const struct shape_field BACKUP_FIELDS[] = {
 };
 static const struct shape BACKUP = SHAPE_OF(BACKUP_FIELDS);
 
+static const struct shape_field PASSWORD_FIELDS[] = {
+    {FIELD(_password, variable, 1, TEXT), .fault = validate_variable_name},
+    {TEXT(_password, apply, 2, OLD_COMMAND_MAX), PRIVATE},
+};
+static const struct shape PASSWORD = SHAPE_OF(PASSWORD_FIELDS);
+
 static const struct shape_field VOLUME_GROUP_FIELDS[] = {
     {FIELD(_volume_group, volumes, 1, TEXTS), .items = MANIFEST_ITEMS_MAX, .fault = manifest_validate_name},
     {FIELD(_volume_group, require, 2, TEXTS), .items = MANIFEST_ITEMS_MAX, .most = PATH_BYTES_MAX,
@@ -531,6 +537,8 @@ static const struct shape_field FIELDS[] = {
     {FIELD(, preview, 191, FLAG), .level = LEVEL_SIXTH},
     {FIELD(, expires, 192, TIME), .level = LEVEL_SIXTH, .least = 1000,
      .most = UINT64_C(365) * 24 * 3600 * 1000},
+    {FIELD(, password, 193, PART), .level = LEVEL_SIXTH, .part = &PASSWORD,
+     .given = offsetof(struct manifest, password.given)},
     {FIELD(, borrowed_needs, 198, TEXTS), .level = LEVEL_SIXTH, .items = MANIFEST_ITEMS_MAX,
      .fault = validate_dependency},
     {VARIABLES(, variables, 199), .level = LEVEL_SIXTH},

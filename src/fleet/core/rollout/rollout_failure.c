@@ -102,6 +102,7 @@ static struct bytes find_instance_failure(struct rollout_service_evaluation *eva
             continue;
         }
         if ((rollout_has_ended(instance) && rollout_exited_by_own_fault(instance)) ||
+            bytes_has_prefix(instance->report.text, BYTES_LITERAL(FLEET_PASSWORD_FAILED)) ||
             (instance->report.state == FLEET_STARTING && !eval->analysis.has_outage &&
              bytes_has_prefix(instance->report.text, BYTES_LITERAL(FLEET_NOT_VERIFIED)))) {
             return rollout_describe_instance(eval, instance);

@@ -187,6 +187,24 @@ static void classify_instances(struct group_reconciliation *k)
     k->batch = (uint32_t)max_u64(k->is_urgent && !k->stops_first ? group->count : k->batch, 1);
 }
 
+/* An adopted instance is ready before it has the new password, which its clients are about to get.
+ * The node lists every version in use, so a newer version implies that of the release. */
+static bool accepts_its_password(const struct rollout_instance *instance)
+{
+    const struct rollout_release *release = instance->release;
+    const struct bytes prefix = BYTES_LITERAL(FLEET_ACCEPTS_PASSWORD " ");
+    const uint32_t version = release->manifest->password.given
+                                 ? fleet_release_password_version(&release->row, release->manifest)
+                                 : 0;
+    if (version <= 1 || !bytes_has_prefix(instance->report.text, prefix)) {
+        return version <= 1;
+    }
+    const struct bytes list = bytes_from(instance->report.text, prefix.len);
+    uint64_t newest = 0;
+    return text_parse_u64(bytes_of(list.data, bytes_find(list, ',')), &newest) == ERR_OK &&
+           newest >= version;
+}
+
 static uint32_t count_instances_ready_long_enough(const struct group_reconciliation *k)
 {
     const struct rollout_instance_group *group = k->group;
@@ -201,7 +219,7 @@ static uint32_t count_instances_ready_long_enough(const struct group_reconciliat
     for (const struct rollout_instance *instance = k->eval->instances; instance != NULL;
          instance = instance->next) {
         settled += instance->kind == SERVER_FRESH && lifecycle_has_completed(&instance->report);
-        settled += instance->kind == SERVER_FRESH &&
+        settled += instance->kind == SERVER_FRESH && accepts_its_password(instance) &&
                    (group->desired == FLEET_SERVING ? rollout_is_serving(instance)
                                                     : rollout_is_ready(instance)) &&
                    (settle_ms == 0 ||

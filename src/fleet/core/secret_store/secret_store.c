@@ -71,6 +71,16 @@ bool secret_store_read_reference(struct reader *r, struct secret_reference *ret_
     return reader_ok(r) && secret_store_path_is_valid(path) && version > 0 && version <= UINT32_MAX;
 }
 
+size_t secret_store_count_pins(struct bytes pins, struct bytes path)
+{
+    struct secret_reference pin;
+    size_t count = 0;
+    for (struct reader r = reader_of(pins); secret_store_read_reference(&r, &pin);) {
+        count += bytes_eq(pin.path, path);
+    }
+    return count;
+}
+
 uint32_t secret_store_pinned_version(struct bytes pins, struct bytes path)
 {
     struct reader r = reader_of(pins);

@@ -87,6 +87,8 @@ bool secret_store_parse_reference(struct bytes text, struct secret_reference *re
 void secret_store_write_reference(struct writer *w, struct secret_reference pin);
 /* Reads the next pin (a secret's path and version). Returns false if there are no more pins. */
 bool secret_store_read_reference(struct reader *r, struct secret_reference *ret_pin);
+/* Returns how many of the pins are for `path`. */
+size_t secret_store_count_pins(struct bytes pins, struct bytes path);
 /* Returns the highest version of `path` in `pins`, or 0 if `pins` does not contain the path. */
 uint32_t secret_store_pinned_version(struct bytes pins, struct bytes path);
 

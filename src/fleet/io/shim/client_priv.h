@@ -73,6 +73,7 @@ struct shim {
     /* true if the status has a change that on_change has not reported yet */
     bool has_status_change;
     struct pending_probe_command probes[SHIM_PROBES];
+    struct buf updated_variables; /* of the last shim_run_update */
     struct loop_timer timer;
     clk_ns pause; /* delay before the next retry */
     struct stall_counter stall;

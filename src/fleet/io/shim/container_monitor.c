@@ -109,6 +109,26 @@ enum err container_monitor_prepare(struct instance_context *context,
     return container_open(container, note);
 }
 
+bool container_monitor_set_variable(struct instance_context *context, struct bytes name,
+                                    struct bytes value)
+{
+    char **variables = context->container.variables;
+    char *text = launch_format_variable(name, "", value);
+    size_t at = 0;
+    while (variables[at] != NULL && strncmp(variables[at], text, name.len + 1) != 0) {
+        at++;
+    }
+    const bool is_new = variables[at] == NULL || strcmp(variables[at], text) != 0;
+    if (variables[at] == NULL) {
+        context->container.variables = mem_alloc_array(at + 2, sizeof(*variables));
+        memcpy(context->container.variables, variables, at * sizeof(*variables));
+        mem_free(variables);
+    }
+    mem_free(context->container.variables[at]);
+    context->container.variables[at] = text;
+    return is_new;
+}
+
 /* ---- commands -------------------------------------------------------------------------------- */
 
 /* Returns the words of the lists, in a NULL-terminated array that is never freed. */

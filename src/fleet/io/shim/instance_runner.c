@@ -169,8 +169,37 @@ static void end_probe(struct running_probe *probe, bool passed, const char *why)
     probe->is_unreported = true;
 }
 
+/* Earlier values stay masked, because the running process still has them. */
+static void mask_in_output(struct instance_runner *runner, struct bytes value)
+{
+    struct shim_spec *spec = &runner->context.spec;
+    struct shim_env_variable *all = mem_alloc_array(spec->variable_count + 1, sizeof(*all));
+    memcpy(all, spec->variables, spec->variable_count * sizeof(*all));
+    all[spec->variable_count++] = (struct shim_env_variable){
+        BYTES_LITERAL(""), bytes_of(mem_dup_bytes(value), value.len), SHIM_MASK};
+    spec->variables = all;
+    redactor_done(&runner->redactor);
+    redactor_init(&runner->redactor, all, spec->variable_count);
+}
+
+static void update_variables(struct instance_runner *runner, struct bytes encoded)
+{
+    for (struct reader r = reader_of(encoded); reader_left(&r) > 0;) {
+        const bool is_secret = read_u8(&r) != SHIM_PLAIN;
+        const struct bytes name = read_blob(&r, encoded.len);
+        const struct bytes value = read_blob(&r, encoded.len);
+        if (!reader_ok(&r) || runner->context.container.variables == NULL) {
+            return;
+        }
+        if (container_monitor_set_variable(&runner->context, name, value) && is_secret) {
+            mask_in_output(runner, value);
+        }
+    }
+}
+
 void runner_start_probe(struct instance_runner *runner, const struct wire_probe_message *wanted)
 {
+    update_variables(runner, wanted->variables);
     if (wanted->probe >= SHIM_PROBES || runner->status.state != SHIM_RUNNING ||
         wanted->run != runner->status.starts) {
         return;

@@ -382,6 +382,9 @@ ERR_CHECKED enum err
 container_monitor_prepare(struct instance_context *context,
                           const struct spawner_user_and_runtime_options *privileges,
                           struct err_note *note);
+/* Sets a variable for later runs and commands. Returns false if it had that value already. */
+bool container_monitor_set_variable(struct instance_context *context, struct bytes name,
+                                    struct bytes value);
 /* Like launch_process, for the main process of a container. Returns once the container runs. */
 ERR_CHECKED enum err container_monitor_start(struct instance_context *context,
                                              const struct launch_options *launch,

@@ -77,6 +77,7 @@ static void free_shim(struct shim *shim)
     for (int i = 0; i < SHIM_PROBES; i++) {
         mem_free(shim->probes[i].command);
     }
+    buf_done(&shim->updated_variables);
     list_remove(&shim->in_all);
     buf_done(&shim->metadata);
     buf_done(&shim->text);
@@ -487,6 +488,28 @@ void shim_run_probe(struct shim *shim, uint32_t probe, struct bytes command, clk
                                                  .timeout = timeout,
                                                  .text = bytes_of(pending->command, command.len)};
     link_schedule_io(shim);
+}
+
+enum err shim_run_update(struct shim *shim, const struct shim_env_variable *variables, size_t count,
+                         struct bytes command, clk_ns timeout)
+{
+    struct buf encoded;
+    buf_init(&encoded, SHIM_PROBE_MAX - min_u64(command.len, SHIM_PROBE_MAX));
+    struct writer w = writer_of(&encoded);
+    for (size_t i = 0; i < count; i++) {
+        write_u8(&w, (uint8_t)variables[i].form);
+        write_blob(&w, variables[i].name);
+        write_blob(&w, variables[i].value);
+    }
+    if (w.err != ERR_OK) {
+        buf_done(&encoded);
+        return w.err;
+    }
+    shim_run_probe(shim, SHIM_UPDATE_PROBE, command, timeout);
+    buf_done(&shim->updated_variables);
+    shim->updated_variables = encoded;
+    shim->probes[SHIM_UPDATE_PROBE].probe.variables = buf_bytes(&encoded);
+    return ERR_OK;
 }
 
 /* If the reader has reached the end of the spool, notifies the shim, so that the shim reports

@@ -29,7 +29,8 @@ enum {
     SHIM_NAME_MAX = 80,
     SHIM_METADATA_MAX = 4096,
     SHIM_SOCKETS_MAX = 64,
-    SHIM_PROBES = 2,
+    SHIM_PROBES = 3,
+    SHIM_UPDATE_PROBE = 2, /* see shim_run_update */
     SHIM_PROBE_MAX = 8192, /* bytes of a probe's command; shims of all versions have this limit */
     /* size of an argument, or of NAME=VALUE, with its terminating zero: Linux's MAX_ARG_STRLEN */
     SHIM_STRING_MAX = 128 * 1024,
@@ -139,6 +140,7 @@ struct shim_spec {
     /* True if the instance must not reach, or be reached by, anything outside of it. It starts only
      * if the shim runs as root, and the disk has `disk_limit` bytes to spare. */
     bool is_scratch;
+    bool takes_updates; /* true if the shim must know shim_run_update */
 
     /* An earlier spawner ignores the following members. */
     uint64_t disk_reserve; /* the node's reserve in bytes (disk_budget.h); 0 for the default */
@@ -311,6 +313,10 @@ void shim_request_usage_measurement(struct shim *shim);
  * first. Does nothing unless the state is SHIM_RUNNING. For a container, `command` may also be a
  * list of words that each end with a zero byte, which runs without a shell. */
 void shim_run_probe(struct shim *shim, uint32_t probe, struct bytes command, clk_ns timeout);
+/* Sets variables of a container for its later runs and commands, and then runs `command` as the
+ * probe SHIM_UPDATE_PROBE. Returns ERR_FULL if together they exceed SHIM_PROBE_MAX. */
+ERR_CHECKED enum err shim_run_update(struct shim *shim, const struct shim_env_variable *variables,
+                                     size_t count, struct bytes command, clk_ns timeout);
 /* Asks the shim to serve an exec session (exec.h) on `socket`, which is borrowed. Errors: ERR_FULL,
  * ERR_CLOSED. */
 ERR_CHECKED enum err shim_send_exec_socket(struct shim *shim, int socket);

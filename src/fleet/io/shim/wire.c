@@ -43,6 +43,7 @@ static const struct wire_message_field FIELDS[] = {
 
     MESSAGE_NUMBER(WIRE_PROBE, probe.probe), MESSAGE_NUMBER(WIRE_PROBE, probe.serial), MESSAGE_NUMBER(WIRE_PROBE, probe.run),
     MESSAGE_NUMBER(WIRE_PROBE, probe.timeout), MESSAGE_TEXT(WIRE_PROBE, probe.text),
+    MESSAGE_TEXT(WIRE_PROBE, probe.variables),
 
     MESSAGE_NUMBER(WIRE_PROBED, probe.probe), MESSAGE_NUMBER(WIRE_PROBED, probe.serial),
     MESSAGE_NUMBER(WIRE_PROBED, probe.passed), MESSAGE_TEXT(WIRE_PROBED, probe.text),
@@ -115,6 +116,9 @@ static bool has_volume_options(const struct shim_spec *spec)
 
 static uint8_t required_spec_version(const struct shim_spec *spec)
 {
+    if (spec->takes_updates) {
+        return WIRE_SPEC_UPDATES;
+    }
     if (spec->is_scratch) {
         return WIRE_SPEC_SCRATCH;
     }

@@ -40,7 +40,8 @@ enum {
     /* version of a spec whose container has no init, exact limits or another's network */
     WIRE_SPEC_COMPOSE = 4,
     WIRE_SPEC_SCRATCH = 5, /* version of a spec that has `is_scratch` */
-    WIRE_SPEC_VERSION = WIRE_SPEC_SCRATCH,
+    WIRE_SPEC_UPDATES = 6, /* version of a spec that has `takes_updates` */
+    WIRE_SPEC_VERSION = WIRE_SPEC_UPDATES,
     WIRE_TAG_MAX = SHIM_NAME_MAX + 64,
     WIRE_PACKET_MAX = SHIM_PROBE_MAX + 1024,
     WIRE_SPEC_MAX = 32 * 1024 * 1024
@@ -113,7 +114,8 @@ struct wire_probe_message {
     uint32_t run;
     clk_ns timeout;
     bool passed;
-    struct bytes text; /* the command in PROBE; its output in PROBED */
+    struct bytes text;      /* the command in PROBE; its output in PROBED */
+    struct bytes variables; /* in PROBE: those of shim_run_update, encoded as in a spec */
 };
 
 /* Bit flags for the system features that are unavailable to a shim. */

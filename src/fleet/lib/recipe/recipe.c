@@ -14,6 +14,13 @@ const struct recipe_file *recipe_find_file(struct bytes stem, const char *suffix
     return NULL;
 }
 
+const char *recipe_script(struct bytes recipe)
+{
+    const struct recipe_file *file = recipe_find_file(recipe, ".sh");
+    return file != NULL ? (const char *)file->content.data
+                        : "echo 'This version of Flotilla does not have the recipe.' >&2; exit 1";
+}
+
 bool recipe_parse_command(struct bytes text, struct recipe_command *ret_command)
 {
     const struct bytes prefix = BYTES_LITERAL(MANIFEST_RECIPE_COMMAND);

@@ -15,8 +15,10 @@ extern const size_t RECIPE_FILE_COUNT;
 
 /* Returns the file whose name is `stem` and then `suffix`, or NULL. */
 const struct recipe_file *recipe_find_file(struct bytes stem, const char *suffix);
+/* Returns the script with the recipe's operations, or a script that fails if there is none. */
+const char *recipe_script(struct bytes recipe);
 
-/* A backup command that begins with MANIFEST_RECIPE_COMMAND. The slices are borrowed from it. */
+/* A command that begins with MANIFEST_RECIPE_COMMAND. The slices are borrowed from it. */
 struct recipe_command {
     struct bytes recipe;
     struct bytes arguments; /* the operation and its arguments, separated by spaces */

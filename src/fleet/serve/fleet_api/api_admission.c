@@ -176,9 +176,10 @@ enum err api_admission_resolve(struct api_admission *self, struct table_txn *txn
     const struct manifest *m = &self->manifest;
     TRY(project_scope_find_warning(txn, m, &self->warning));
     TRY(check_port_count(m, note));
-    if (m->expand_env && manifest_env_has_url_filter(m) &&
+    if (m->expand_env && manifest_env_has_filter(m) &&
         node_level(self->request->frontend->web->node) < LEVEL_SIXTH) {
-        return err_note_set(note, ERR_BAD_INPUT, "${secret:PATH|url} requires feature version 6");
+        return err_note_set(note, ERR_BAD_INPUT,
+                            "a filter such as ${secret:PATH|url} requires feature version 6");
     }
     TRY(validate_log_or_metric_query("scale.on.query", m->scale.on.query, self->arena, note));
     TRY(validate_log_or_metric_query("rollout.fail.query", m->rollout.fail.query, self->arena,

@@ -13,6 +13,7 @@
 #include "log/log.h"
 #include "machine/machine.h"
 #include "manifest/manifest_project.h"
+#include "password_versions/password_versions.h"
 #include "project_scope/project_scope.h"
 #include "secret_manager/secret_manager.h"
 #include "secret_store/secret_users.h"
@@ -158,6 +159,15 @@ static bool has_deployments(const struct secret_set_request *set)
     return node_level(set->op.frontend->web->node) >= LEVEL_SIXTH;
 }
 
+/* True if the secret's server has a login for each version, which a client does not follow. The
+ * secret is already stored, so an error only omits the warning. */
+static bool has_fixed_user(struct table_txn *txn, struct bytes path)
+{
+    struct password_versions versions;
+    return password_versions_find(txn, path, clk_wall_ms(), &versions) == ERR_OK &&
+           versions.has_fixed_user && versions.is_suffix_used;
+}
+
 static void render_stored_secret(struct secret_set_request *set, const struct api_value *secret)
 {
     if (secret->is_new) {
@@ -170,6 +180,7 @@ static void render_stored_secret(struct secret_set_request *set, const struct ap
     json_out_field_bool(&set->out, "unused",
                         set->values.project.len == 0 && has_deployments(set) &&
                             secret_store_find_user(set->txn, secret->path) == ERR_OK);
+    json_out_field_bool(&set->out, "has_fixed_user", has_fixed_user(set->txn, secret->path));
 }
 
 static void render_submitted_deployments(struct secret_set_request *set)
