@@ -4,6 +4,8 @@ set -eu
 client=mysql
 ! command -v mariadbd >/dev/null || client=mariadb
 
+fail() { echo "$*" >&2; exit 1; }
+
 # The temporary server that initializes a new database does not listen on TCP.
 sql() { MYSQL_PWD=$MYSQL_ROOT_PASSWORD $client -h 127.0.0.1 -u root --default-character-set=utf8mb4 "$@"; }
 
@@ -20,8 +22,11 @@ for_mariadb() {
     alter_user "$parts" | sql
 }
 
-# MySQL keeps two passwords, which are the oldest and the newest. Before version 8.0.14, it keeps one.
+# MySQL keeps two passwords, and one before version 8.0.14. A server that is starting takes the oldest
+# and the newest.
 for_mysql() {
+    [ "$(echo "$FLOTILLA_PASSWORDS" | wc -w)" -le 2 ] || [ ! -e /dev/shm/has-login ] ||
+        fail "MySQL keeps only two passwords. First deploy the services that still use the oldest."
     oldest=${FLOTILLA_PASSWORDS%% *} newest=${FLOTILLA_PASSWORDS##* }
     {
         alter_user "'IDENTIFIED BY ', $(literal "$oldest")"
@@ -36,6 +41,11 @@ for_mysql() {
 while :; do
     case $(sql -e 'SELECT 1' 2>&1) in *'ERROR 200'[23]* | *'ERROR 2013'*) sleep 0.5 ;; *) break ;; esac
 done
+# A server whose root has another password than the secret must still serve the application.
+if ! sql -e 'SELECT 1' >/dev/null 2>&1 && MYSQL_PWD=$MYSQL_PASSWORD $client -h 127.0.0.1 -u app -e 'SELECT 1' >/dev/null; then
+    touch /dev/shm/has-login
+    exit
+fi
 # Between its two statements, MySQL would reject the newest password.
 versions=$(echo "$FLOTILLA_PASSWORDS" | sed 's/:[^ ]*//g')
 [ "$(cat /dev/shm/has-login 2>/dev/null)" = "$versions" ] || for_$client

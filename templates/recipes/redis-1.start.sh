@@ -3,7 +3,7 @@
 set -eu
 [ "${1:-}" != redis-server ] || shift
 escaped=$(printf %s "$REDISCLI_AUTH" | od -An -v -tx1 | tr -d '\n' | sed 's/ /\\x/g')
-printf 'AUTH "%s"\n' "$escaped" >/dev/shm/first-login # for redis-password-1.sh
+printf 'AUTH "%s"\n' "$escaped" >/dev/shm/logins # for redis-password-1.sh
 exec docker-entrypoint.sh redis-server - --appendonly yes --appendfsync always "$@" <<END
 requirepass "$escaped"
 END

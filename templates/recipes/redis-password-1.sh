@@ -7,9 +7,9 @@ passwords=$(echo "$FLOTILLA_PASSWORDS" | tr ' ' '\n' | cut -d : -f 2 | sed 's/..
 while redis-cli ping 2>&1 | grep -q 'Could not connect'; do sleep 0.2; done
 # The server has the password with which it was started, or one that this script has set. A wrong
 # password does not end a login.
-printf '%s\n' "$passwords" | sed 's/.*/AUTH "&"/' | cat - /dev/shm/first-login | sort -u >/dev/shm/logins
+printf '%s\n' "$passwords" | sed 's/.*/AUTH "&"/' >>/dev/shm/logins
 reply=$({
-    cat /dev/shm/logins
+    sort -u /dev/shm/logins
     printf 'ACL SETUSER default resetpass %s\n' "$(printf '%s\n' "$passwords" | sed 's/.*/">&"/' | tr '\n' ' ')"
 } | redis-cli 2>&1 | grep . | tail -n 1)
 [ "$reply" = OK ] || { echo "$reply" >&2; exit 1; }

@@ -187,8 +187,7 @@ static void classify_instances(struct group_reconciliation *k)
     k->batch = (uint32_t)max_u64(k->is_urgent && !k->stops_first ? group->count : k->batch, 1);
 }
 
-/* An adopted instance is ready before it has the new password, which its clients are about to get.
- * The node lists every version in use, so a newer version implies that of the release. */
+/* An adopted instance is ready before it has the new password, which its clients are about to get. */
 static bool accepts_its_password(const struct rollout_instance *instance)
 {
     const struct rollout_release *release = instance->release;
@@ -199,10 +198,12 @@ static bool accepts_its_password(const struct rollout_instance *instance)
     if (version <= 1 || !bytes_has_prefix(instance->report.text, prefix)) {
         return version <= 1;
     }
-    const struct bytes list = bytes_from(instance->report.text, prefix.len);
-    uint64_t newest = 0;
-    return text_parse_u64(bytes_of(list.data, bytes_find(list, ',')), &newest) == ERR_OK &&
-           newest >= version;
+    struct bytes list = bytes_from(instance->report.text, prefix.len);
+    uint64_t accepted = 0;
+    for (struct bytes item; accepted != version && text_next_item(&list, &item);) {
+        accepted = text_parse_u64(item, &accepted) == ERR_OK ? accepted : 0;
+    }
+    return accepted == version;
 }
 
 static uint32_t count_instances_ready_long_enough(const struct group_reconciliation *k)

@@ -48,9 +48,9 @@ static void a_new_password_keeps_the_instance_and_waits_for_its_report(void **st
     deploy_with_versions(3, 1);
     assert_int_equal(read_row(SHOP, FLEET_INSTANCE, 1).instance.release, 2);
     assert_int_equal(phase_of(2), FLEET_PROMOTING);
-    report_text(FLEET_ACCEPTS_PASSWORD " 2, 1");
+    report_text(FLEET_ACCEPTS_PASSWORD " 4, 2");
     assert_int_equal(phase_of(2), FLEET_PROMOTING);
-    report_text(FLEET_ACCEPTS_PASSWORD " 3, 1");
+    report_text(FLEET_ACCEPTS_PASSWORD " 4, 3, 1");
     assert_int_equal(phase_of(2), FLEET_STABLE);
 }
 
