@@ -4,9 +4,7 @@
 set -eu
 umask 077
 
-# A member of a replica group has GROUP, and its superuser is "app".
-if [ -n "${GROUP:-}" ]; then export PGUSER=app; else export PGUSER=postgres; fi
-export PGDATABASE=postgres
+export PGUSER=postgres PGDATABASE=postgres
 export PGOPTIONS='-c default_transaction_read_only=off -c statement_timeout=0'
 SETTING='-- Server setting: '
 
@@ -21,9 +19,16 @@ await_server() {
 
 # ---- dumps ---------------------------------------------------------------------------------------
 
+# A member of a replica group has GROUP, which is also the address of its primary. For has_superuser,
+# see postgres-ha-1.start.sh.
+use_primary() {
+    export PGHOST="$GROUP" PGPASSWORD="$SUPERUSER_PASSWORD"
+    [ -e "$PGDATA/has_superuser" ] || export PGUSER=app PGPASSWORD="$POSTGRES_PASSWORD"
+}
+
 # Writes the settings of ALTER SYSTEM, and all databases and roles.
 dump() {
-    [ -z "${GROUP:-}" ] || export PGHOST="$GROUP" PGPASSWORD="$POSTGRES_PASSWORD" # the primary
+    [ -z "${GROUP:-}" ] || use_primary
     [ -n "${GROUP:-}" ] || sed -n "/^[a-zA-Z]/s/^/$SETTING/p" "$PGDATA/postgresql.auto.conf"
     exec pg_dumpall --clean --if-exists
 }
@@ -160,7 +165,7 @@ load() {
     sql -c 'ALTER ROLE app SUPERUSER' # for the dump's extensions
     export PGUSER=app PGDATABASE=app
     sql -c 'SET client_min_messages = warning; DROP EXTENSION IF EXISTS postgis, vector' # the dump chooses their schemas
-    [ -n "${GROUP:-}" ] || sql -c 'ALTER ROLE postgres RENAME TO flotilla_superuser'
+    sql -c 'ALTER ROLE postgres RENAME TO flotilla_superuser'
     printf '%s\n' "$roles" | sed -n 's/..*/CREATE ROLE &;/p' | sql
     if [ "$script" = "$file" ]; then
         # Since version 17, pg_dump writes this line even for an older server.
@@ -172,8 +177,8 @@ load() {
     rm -f "$file" "$script"
     take_over_roles "$roles"
     sql -c ANALYZE
-    [ -n "${GROUP:-}" ] || sql -c 'ALTER ROLE flotilla_superuser RENAME TO postgres'
-    [ -n "${GROUP:-}" ] || sql -U postgres -c 'ALTER ROLE app NOSUPERUSER'
+    sql -c 'ALTER ROLE flotilla_superuser RENAME TO postgres'
+    sql -U postgres -c 'ALTER ROLE app NOSUPERUSER'
 }
 
 # ---- another major version -----------------------------------------------------------------------

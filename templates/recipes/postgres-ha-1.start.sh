@@ -5,11 +5,57 @@ umask 077
 cd /var/lib/postgresql
 fail() { echo "$*" >&2; exit 1; }
 identify() { pg_controldata 2>/dev/null | sed -n 's/^Database system identifier: *//p'; }
-initialize() {
+others=$(printf '%s\n' "$GROUP-a" "$GROUP-b" "$GROUP-c" | grep -vx "${MEMBER:?}")
+
+# Runs SQL as the superuser, on the primary.
+on_primary() {
+  PGPASSWORD=$login_password PGOPTIONS='-c default_transaction_read_only=off -c synchronous_commit=local' \
+    psql -XAtq -v ON_ERROR_STOP=1 -U "$login" -h "/tmp,$(echo "$others" | paste -sd ,)" \
+    -d 'dbname=postgres target_session_attrs=read-write connect_timeout=2'
+}
+
+# Each member does this once, so that it never sets a password that has changed since it started.
+set_login() {
+  on_primary <<'SQL'
+\set password `printf %s "$POSTGRES_PASSWORD"`
+ALTER ROLE app PASSWORD :'password';
+SQL
+}
+
+# A pasted group has no role "postgres", unless its users have made one, which then stays theirs.
+set_superuser() {
+  on_primary <<'SQL'
+\set password `printf %s "$SUPERUSER_PASSWORD"`
+SELECT 'CREATE ROLE postgres' WHERE to_regrole('postgres') IS NULL \gexec
+SELECT format('ALTER ROLE postgres SUPERUSER LOGIN PASSWORD %L', :'password')
+  FROM pg_authid WHERE rolname = 'postgres' AND (rolname = current_user OR rolpassword IS NULL) \gexec
+SQL
+}
+
+# The file has_superuser says that all members can log in as "postgres".
+create_new() {
   rm -rf new
-  echo "$POSTGRES_PASSWORD" >/tmp/password
-  initdb --username app --pwfile /tmp/password --encoding UTF8 --data-checksums new
-  echo 'CREATE DATABASE app' | postgres --single -D new postgres
+  printf '%s\n' "$SUPERUSER_PASSWORD" >/tmp/password
+  initdb --username postgres --pwfile /tmp/password --encoding UTF8 --data-checksums new
+  postgres --single -j -c exit_on_error=on -D new postgres >/dev/null <<SQL
+CREATE ROLE app LOGIN CREATEDB PASSWORD E'$(printf %s "$POSTGRES_PASSWORD" | od -An -v -tx1 | tr -d '\n' | sed 's/ /\\x/g')';
+
+CREATE DATABASE app OWNER app;
+SQL
+  # Only a superuser can create these extensions.
+  postgres --single -j -c exit_on_error=on -D new app >/dev/null <<'SQL'
+DO $$DECLARE wanted name; BEGIN
+  FOR wanted IN SELECT name FROM pg_available_extensions WHERE name IN ('postgis', 'vector') LOOP
+    EXECUTE format('CREATE EXTENSION %I', wanted);
+  END LOOP;
+END$$
+SQL
+  touch new/has_superuser
+}
+
+initialize() {
+  create_new
+  sync -f new
   mv -T new pgdata
 }
 [ ! -s pgdata/PG_VERSION ] || [ "$(cat pgdata/PG_VERSION)" = "$PG_MAJOR" ] ||
@@ -22,9 +68,9 @@ if [ -z "$CONSUL_ADDR" ] || [ "${SERVICE#restoring-}" != "$SERVICE" ]; then
 fi
 
 # The key "current" has the system identifier of the group's database, which is also the scope of Patroni's keys.
-# A key for each member has the identifier that the member used last. A project that is created again has a new
-# password, and so new keys.
-keys=${KEYS:?}/id-$(echo "$POSTGRES_PASSWORD" | sha256sum | cut -c 1-8)
+# A key for each member has the identifier that the member used last. A project that is created again has new
+# secrets, and so new keys.
+keys_of() { echo "${KEYS:?}/id-$(echo "$1" | sha256sum | cut -c 1-8)"; }
 consul() { key=$1; shift; curl -s -m 5 -H "X-Consul-Token: $CONSUL_HTTP_TOKEN" "$@" "http://$CONSUL_ADDR/v1/kv/$keys/$key?raw"; }
 get() {
   until reply=$(consul "$1" -w ' %{http_code}') && case $reply in *' 200' | *' 404') ;; *) false ;; esac; do sleep 1; done
@@ -32,11 +78,22 @@ get() {
 }
 put() { until consul "$1" -f -o /dev/null -X PUT -d "$2"; do sleep 1; done; }
 another_runs() {
-  for other in "$GROUP-a" "$GROUP-b" "$GROUP-c"; do
-    [ "$other" != "$MEMBER" ] && curl -fs -m 2 -o /dev/null "http://$other:8008/health" && return
+  for other in $others; do
+    curl -fs -m 2 -o /dev/null "http://$other:8008/health" && return
   done
   return 1
 }
+# Arguments: a member, a role and its password.
+can_replicate() { PGPASSWORD=$3 psql -X -h "$1" -U "$2" -d 'replication=true connect_timeout=2' -c IDENTIFY_SYSTEM >/dev/null 2>&1; }
+
+# A pasted group keeps its keys, whose path came from the application's password.
+keys=$(keys_of "$POSTGRES_PASSWORD")
+pasted_keys=$keys pasted_id=$(get current)
+keys=$(keys_of "$PATRONI_RESTAPI_PASSWORD")
+[ -z "$pasted_id" ] || [ -n "$(get current)$(get moved)" ] || put moved "$pasted_keys"
+moved=$(get moved)
+keys=${moved:-$keys}
+
 id=$(get current) last=$(get "$MEMBER") deadline=$(($(date +%s) + 60))
 [ "$MEMBER" != "$GROUP-a" ] || [ -n "$id$(identify)" ] || initialize
 own=$(identify)
@@ -71,7 +128,11 @@ while sleep 2; do
   [ "${current:-$id}" = "$id" ] || { kill $$; break; }
 done &
 
-cat >/tmp/patroni.yaml <<END
+# Arguments: the role with which Patroni logs in and replicates, and its password.
+configure() {
+  login=$1 login_password=$2
+  credentials="{username: $1, password: '$(printf %s "$2" | sed "s/'/''/g")'}"
+  cat >/tmp/patroni.new <<END
 name: $MEMBER
 namespace: $KEYS
 scope: '$id'
@@ -84,15 +145,15 @@ postgresql:
   data_dir: $PGDATA
   pgpass: /tmp/pgpass
   basebackup: {checkpoint: fast}
-  authentication: {superuser: {username: app}, replication: {username: app}}
+  authentication: {superuser: $credentials, replication: $credentials}
   parameters: {unix_socket_directories: /tmp}
-  pg_hba: [local all all trust, host all all all scram-sha-256, host replication app all scram-sha-256]
+  pg_hba: [local all all trust, host all all all scram-sha-256, host replication all all scram-sha-256]
 END
-# Patroni stores these settings once; patronictl edit-config changes them. With this section, an empty member could
-# create a second database. A commit waits for each standby that is up. Either can therefore take over, and
-# the other is never ahead of it, which would make writes wait for a rewind. With failsafe_mode, the primary
-# continues while Flotilla has no quorum, if it reaches both standbys.
-[ ! -d pgdata ] || cat >>/tmp/patroni.yaml <<END
+  # Patroni stores these settings once; patronictl edit-config changes them. With this section, an empty member could
+  # create a second database. A commit waits for each standby that is up. Either can therefore take over, and
+  # the other is never ahead of it, which would make writes wait for a rewind. With failsafe_mode, the primary
+  # continues while Flotilla has no quorum, if it reaches both standbys.
+  [ ! -d pgdata ] || cat >>/tmp/patroni.new <<END
 bootstrap:
   dcs:
     ttl: 20
@@ -104,5 +165,31 @@ bootstrap:
     synchronous_node_count: 2
     postgresql: {use_pg_rewind: true, parameters: {max_slot_wal_keep_size: 8GB}}
 END
-export PATRONI_SUPERUSER_PASSWORD="$POSTGRES_PASSWORD" PATRONI_REPLICATION_PASSWORD="$POSTGRES_PASSWORD"
+  mv /tmp/patroni.new /tmp/patroni.yaml
+}
+
+# The members of a pasted group replicate only as "app", until each of them runs this script.
+leave_pasted_login() {
+  for member in 127.0.0.1 $others; do
+    until can_replicate "$member" postgres "$SUPERUSER_PASSWORD"; do sleep 2; done
+  done
+  configure postgres "$SUPERUSER_PASSWORD"
+  kill -HUP $$
+}
+
+configure postgres "$SUPERUSER_PASSWORD"
+if [ -z "$own" ]; then
+  for other in $others; do
+    ! can_replicate "$other" app "$POSTGRES_PASSWORD" || can_replicate "$other" postgres "$SUPERUSER_PASSWORD" ||
+      configure app "$POSTGRES_PASSWORD"
+  done
+elif [ ! -e pgdata/has_superuser ]; then
+  configure app "$POSTGRES_PASSWORD"
+fi
+{
+  until set_superuser 2>/dev/null && set_login; do sleep 0.5; done
+  [ "$login" = postgres ] || leave_pasted_login
+  until pg_isready --quiet; do sleep 2; done
+  touch pgdata/has_superuser
+} &
 exec patroni /tmp/patroni.yaml

@@ -25,7 +25,7 @@
   protocol: tcp
   volumes: ['{{name}}-data:/var/lib/postgresql']
   place: {replica_group: '{{name}}'}
-  generate_secrets: [{{name}}-password, {{name}}-patroni-password]
+  generate_secrets: [{{name}}-password, {{name}}-patroni-password, {{name}}-superuser-password]
   needs: ['key:{{keys}}/']
   provides: {}
   env: &env
@@ -39,6 +39,7 @@
     PGUSER: app
     POSTGRES_USER: app
     POSTGRES_PASSWORD: secret:{{name}}-password
+    SUPERUSER_PASSWORD: secret:{{name}}-superuser-password
     PATRONI_RESTAPI_USERNAME: patroni
     PATRONI_RESTAPI_PASSWORD: secret:{{name}}-patroni-password
     PATRONICTL_CONFIG_FILE: /tmp/patroni.yaml

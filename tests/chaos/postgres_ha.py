@@ -31,8 +31,8 @@ from rig import check, wait_until  # noqa: E402
 LIMIT_S = 300
 FAILOVER_LIMIT_S = 30
 QUORUM_LOSS_S = 40
-STEPS = ["server_restart", "quorum_loss", "switchover", "partition", "machine_loss", "standby_loss", "connection", "verification",
-         "dropped_table_without_second_member", "dropped_table",
+STEPS = ["server_restart", "quorum_loss", "switchover", "partition", "machine_loss", "standby_loss", "connection", "password", "verification",
+         "own_dump", "dropped_table_without_second_member", "dropped_table",
          "dropped_table_without_first_member", "replacement", "release", "environment"]
 PATRONI_MODULES = ("patroni", "consul", "psycopg2", "psutil", "yaml", "click", "dateutil", "prettytable", "wcwidth", "urllib3", "requests", "idna",
                    "certifi", "chardet", "charset_normalizer", "six.py", "cdiff.py")
@@ -69,6 +69,7 @@ class Database:
 
     def __init__(self, site: Production, directory: pathlib.Path, is_pasted: bool) -> None:
         self.site, self.directory, self.is_pasted = site, directory, is_pasted
+        self.was_pasted = is_pasted
         self.forgotten = 0  # the outcomes before a restore
         self.orders = 0  # the rows of that table in the newest backup
 
@@ -232,6 +233,25 @@ class Database:
     def connection(self) -> None:
         output = self.shell("mkfifo url; flotilla connect db >url & trap 'kill $!; rm url' EXIT; psql \"$(head -n 1 url)\" -XAtc 'SELECT pg_is_in_recovery()'")
         check(output.split()[0] == "f", output)
+
+    def password(self) -> None:
+        """No member may need the application's password to replicate."""
+        users = "flotilla exec {} -- psql -U postgres -XAtc 'SELECT usename FROM pg_stat_replication'"
+        wait_until("the standbys log in as postgres", lambda: self.shell(users.format(self.member("Leader"))).split() == ["postgres"] * 2, LIMIT_S, 2)
+        self.check_rows()
+        self.site.operator.write("password", "it's a \\ $new; one")
+        self.shell("flotilla secret set db-password <../password")
+        wait_until("the client has the password", lambda: "%24new" in self.shell("flotilla exec writer -- sh -c 'echo $DATABASE_URL' || true"), LIMIT_S, 2)
+        self.wait_for_commits()
+        check(self.sql("SHOW is_superuser") == ["on" if self.was_pasted else "off"], "app has the wrong privileges")
+
+    def own_dump(self) -> None:
+        self.site.operator.write("own.sql", "CREATE TABLE numbers (number int); CREATE TABLE own AS SELECT 7 AS id;\nALTER TABLE own OWNER TO postgres;\n")
+        self.shell("flotilla backups load db ../own.sql --yes")
+        self.forgotten = len(self.outcomes())
+        self.wait_for_commits()
+        check(self.sql("SELECT id, current_setting(\\$\\$is_superuser\\$\\$) FROM own") == ["7|off"], "the dump is not loaded")
+        self.was_pasted = False
 
     def verification(self) -> None:
         """A row that violates its table's constraint is dumped, but does not load."""
