@@ -94,6 +94,48 @@ keys=$(keys_of "$PATRONI_RESTAPI_PASSWORD")
 moved=$(get moved)
 keys=${moved:-$keys}
 
+# Succeeds if another member is the primary of the current database, and therefore has every commit.
+find_primary() {
+  current=$(get current)
+  for primary in $others; do
+    curl -fs -m 2 "http://$primary:8008/primary" | grep -q "\"scope\": *\"${current:-none}\"" && return
+  done
+  return 1
+}
+
+# The file "rejoining" says that the data is unusable. It exists from the start of pg_rewind or pg_basebackup until
+# their result accepts connections, because Patroni would take that result for a crashed primary.
+if [ -e rejoining ] && [ -e pgdata ]; then
+  echo "This member's data is incomplete. It copies the database as soon as another member is the primary."
+  until find_primary; do sleep 1; done
+  rm -rf pgdata
+  sync -f .
+fi
+rm -f rejoining
+mkdir -p /tmp/bin
+tee /tmp/bin/pg_rewind >/tmp/bin/pg_basebackup <<END
+#!/bin/sh
+set -e
+PATH='$PATH' tool=\${0##*/}
+[ "\$1" != --help ] || exec "\$tool" --help
+echo copying >$PWD/rejoining
+sync -f $PWD
+"\$tool" "\$@" || { [ "\$tool" != pg_rewind ] || kill $$; exit 1; }
+echo copied >$PWD/rejoining
+END
+chmod +x /tmp/bin/pg_rewind /tmp/bin/pg_basebackup
+
+# Succeeds if this standby waits for a part of the log that the primary no longer has.
+has_missed_log() {
+  needed=$(psql -XAt -U "$login" -d postgres -c "SELECT greatest(pg_last_wal_receive_lsn(), pg_last_wal_replay_lsn())
+    WHERE pg_is_in_recovery() AND pg_last_wal_receive_lsn() IS NOT NULL
+      AND NOT EXISTS (SELECT FROM pg_stat_wal_receiver WHERE status = 'streaming')" 2>/dev/null)
+  [ -n "$needed" ] && find_primary && [ "$(on_primary <<SQL
+SELECT min(substr(name, 9)) > substr(pg_walfile_name('$needed'), 9) FROM pg_ls_waldir() WHERE name ~ '^[0-9A-F]{24}\$'
+SQL
+  )" = t ]
+}
+
 id=$(get current) last=$(get "$MEMBER") deadline=$(($(date +%s) + 60))
 [ "$MEMBER" != "$GROUP-a" ] || [ -n "$id$(identify)" ] || initialize
 own=$(identify)
@@ -192,4 +234,18 @@ fi
   until pg_isready --quiet; do sleep 2; done
   touch pgdata/has_superuser
 } &
-exec patroni /tmp/patroni.yaml
+while sleep 1; do
+  if grep -qs copied rejoining && pg_isready --quiet; then
+    rm rejoining
+    sync -f .
+  fi
+done &
+while sleep 20; do
+  [ ! -e pgdata/has_superuser ] || login=postgres login_password=$SUPERUSER_PASSWORD
+  if has_missed_log; then
+    echo "The primary no longer has the log that this member needs."
+    echo behind >rejoining
+    kill $$
+  fi
+done &
+PATH=/tmp/bin:$PATH exec patroni /tmp/patroni.yaml

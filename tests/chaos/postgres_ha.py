@@ -31,11 +31,16 @@ from rig import check, wait_until  # noqa: E402
 LIMIT_S = 300
 FAILOVER_LIMIT_S = 30
 QUORUM_LOSS_S = 40
-STEPS = ["server_restart", "quorum_loss", "switchover", "partition", "machine_loss", "standby_loss", "connection", "password", "verification",
-         "own_dump", "dropped_table_without_second_member", "dropped_table",
+STEPS = ["server_restart", "quorum_loss", "switchover", "partition", "machine_loss", "standby_loss", "interrupted_rejoin", "missed_log",
+         "connection", "password", "verification", "own_dump", "dropped_table_without_second_member", "dropped_table",
          "dropped_table_without_first_member", "replacement", "release", "environment"]
 PATRONI_MODULES = ("patroni", "consul", "psycopg2", "psutil", "yaml", "click", "dateutil", "prettytable", "wcwidth", "urllib3", "requests", "idna",
                    "certifi", "chardet", "charset_normalizer", "six.py", "cdiff.py")
+INTERRUPT_COPY = """patronictl reinit --force $(sed -n "s/^scope: '\\(.*\\)'/\\1/p" /tmp/patroni.yaml) $MEMBER &
+until copier=$(pidof pg_basebackup) && [ -e $PGDATA/backup_label ]; do :; done
+kill -STOP $copier
+sync
+"""
 SERVICE_FILE = """edition: 2
 project: shop
 services:
@@ -214,6 +219,27 @@ class Database:
         check(self.longest_pause(start) < FAILOVER_LIMIT_S, f"writes paused for {self.longest_pause(start):.1f} s")
         machine.boot()
         self.site.wait_healthy()
+
+    def interrupted_rejoin(self) -> None:
+        """The tool that copies the database is stopped halfway, and then the machine loses power."""
+        standby = next(row["Member"] for row in self.members() if row["Role"] == "Sync Standby" and row["Member"] != "db-c")
+        self.site.operator.write("interrupt.sh", INTERRUPT_COPY)
+        self.shell(f"flotilla exec {standby} -- sh -c \"$(cat ../interrupt.sh)\"")
+        machine = self.machine_of(standby)
+        machine.power_off()
+        machine.boot()
+        self.site.wait_healthy()
+
+    def missed_log(self) -> None:
+        standby = next(row["Member"] for row in self.members() if row["Role"] == "Sync Standby" and row["Member"] != "db-c")
+        psql = f"flotilla exec {self.member('Leader')} -- psql -U postgres -XAtq"
+        self.shell(f"flotilla stop {standby}")
+        self.shell(f"{psql} -c 'ALTER SYSTEM SET wal_keep_size = 0' -c 'ALTER SYSTEM SET max_slot_wal_keep_size = 0' -c 'SELECT pg_reload_conf()'")
+        for _ in range(3):
+            self.wait_for_commits()
+            self.shell(f"{psql} -c 'SELECT pg_switch_wal()' -c CHECKPOINT")
+        self.shell(f"{psql} -c 'ALTER SYSTEM RESET ALL' -c 'SELECT pg_reload_conf()'; flotilla start {standby}")
+        wait_until("the member notices", lambda: "no longer has the log" in self.shell(f"flotilla logs {standby} --since 5m"), LIMIT_S, 2)
 
     def partition(self) -> None:
         cut = self.take_primary_away(lambda machine: run("ip", "link", "set", f"private{machine.number}", "nomaster"))
