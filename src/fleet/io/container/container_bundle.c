@@ -126,6 +126,17 @@ static int open_image_directory(int root, const struct container_volume *volume)
     return dir;
 }
 
+/* The recipes of PostgreSQL set this variable, because their images give its user different IDs. */
+static bool owns_first_volume(const struct container *container)
+{
+    bool found = false;
+    for (char **at = container->variables; *at != NULL; at++) {
+        found = found || strcmp(*at, "FLOTILLA_OWNS_VOLUME=1") == 0;
+    }
+    return found && container->volume_count > 0 && !container->volumes[0].is_read_only &&
+           container->volumes[0].subpath.len == 0;
+}
+
 /* Fills empty volumes from the image. Then adds the mounts of subpaths, which may be among the
  * copied files. */
 static enum err seed_volumes_and_add_subpaths(struct container_oci_bundle *bundle, int root,
@@ -138,6 +149,10 @@ static enum err seed_volumes_and_add_subpaths(struct container_oci_bundle *bundl
             TRY(volume_seed_from_image(volume->hold->path, open_image_directory(root, volume),
                                        note));
         }
+    }
+    if (owns_first_volume(container)) {
+        TRY(volume_change_owner(container->volumes[0].hold, ROOT_ID + bundle->user.uid,
+                                ROOT_ID + bundle->user.gid, note));
     }
     for (size_t i = 0; i < container->volume_count; i++) {
         const struct container_volume *volume = &container->volumes[i];

@@ -82,6 +82,10 @@ void volume_detach(struct volume_attachment *attachment);
  * process with one thread. */
 ERR_CHECKED enum err volume_seed_from_image(const char *contents, int image_dir,
                                             struct err_note *note);
+/* Gives all of the attached `contents` to this user, unless the user has the directory. Needs
+ * root. */
+ERR_CHECKED enum err volume_change_owner(const struct volume_attachment *attachment, uid_t uid,
+                                         gid_t gid, struct err_note *note);
 /* Opens a directory or file in the attached `contents` with O_PATH, for a container. A missing
  * directory is created, and an empty one is filled as by volume_seed_from_image. Returns ERR_DENIED
  * if a symbolic link leads out of the volume. */

@@ -215,3 +215,22 @@ enum err volume_seed_from_image(const char *contents, int image_dir, struct err_
     volume_close_fd(dir);
     return err;
 }
+
+/* The directory belongs to the container's root meanwhile, so that after an interruption the
+ * earlier user also gets all files back. */
+enum err volume_change_owner(const struct volume_attachment *attachment, uid_t uid, gid_t gid,
+                             struct err_note *note)
+{
+    struct stat status;
+    int dir = open(attachment->path, VOLUME_DIR_FLAGS);
+    enum err err = dir >= 0 && fstat(dir, &status) == 0
+                       ? ERR_OK
+                       : volume_errno_error(note, "open", attachment->path);
+    if (err == ERR_OK && status.st_uid != uid) {
+        err = fchown(dir, MANIFEST_CONTAINER_ID_BASE, (gid_t)-1) == 0
+                  ? volume_chown(dir, uid, gid, note)
+                  : volume_errno_error(note, "change the owner of", attachment->path);
+    }
+    volume_close_fd(dir);
+    return err;
+}
