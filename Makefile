@@ -663,6 +663,7 @@ check-backups: $(MESON_BUILD) check-postgres-ha
 	ninja -C build flotilla tests/lib/wall_clock.so
 	python3 tests/wire/backup/databases_test.py build/flotilla
 	python3 tests/wire/backup/recipes_test.py build/flotilla
+	python3 tests/wire/backup/postgres_upgrade_test.py build/flotilla
 	python3 tests/wire/backup/point_in_time_test.py build/flotilla
 	python3 tests/chaos/backup_drill.py build/flotilla
 	python3 tests/chaos/lost_database.py build/flotilla
@@ -675,7 +676,7 @@ check-backups: $(MESON_BUILD) check-postgres-ha
 check-postgres-ha: $(MESON_BUILD)
 	ninja -C build flotilla
 	python3 tests/chaos/postgres_ha.py build/flotilla $(STEPS)
-	$(if $(STEPS),,python3 tests/chaos/postgres_ha.py build/flotilla modernize quorum_loss)
+	$(if $(STEPS),,python3 tests/chaos/postgres_ha.py build/flotilla modernize quorum_loss password)
 
 check-arm64: $(MESON_BUILD)
 	ninja -C build flotilla

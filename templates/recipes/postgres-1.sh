@@ -26,10 +26,17 @@ use_primary() {
     [ -e "$PGDATA/has_superuser" ] || export PGUSER=app PGPASSWORD="$POSTGRES_PASSWORD"
 }
 
+# Prints the settings of the configuration files that meet the condition.
+dump_settings() {
+    sql -v prefix="$SETTING" -v condition="$1" <<'SQL'
+SELECT format('%s%s = ''%s''', :'prefix', name, regexp_replace(setting, '([''\\])', '\1\1', 'g'))
+    FROM pg_file_settings WHERE name IS NOT NULL AND :condition ORDER BY seqno;
+SQL
+}
+
 # Writes the settings of ALTER SYSTEM, and all databases and roles.
 dump() {
-    [ -z "${GROUP:-}" ] || use_primary
-    [ -n "${GROUP:-}" ] || sed -n "/^[a-zA-Z]/s/^/$SETTING/p" "$PGDATA/postgresql.auto.conf"
+    dump_settings "sourcefile LIKE '%/postgresql.auto.conf'"
     exec pg_dumpall --clean --if-exists
 }
 
@@ -184,9 +191,14 @@ load() {
 # ---- another major version -----------------------------------------------------------------------
 # The running server writes a dump, and the start script of the next release loads it. The dump exists
 # only while no client can connect. Base backups leave out a directory with this prefix.
+#
+# The same steps add or remove "ha". The version of a replica group is "ha-MAJOR". Its first member
+# writes the dump as the primary, and then pauses Patroni, so that no other member takes over. The
+# start script resumes the group when the dump is gone.
 
 UPGRADE=${PGDATA:-}/pgsql_tmp.upgrade
 
+own_version() { echo "${GROUP:+ha-}${PG_MAJOR:-$(postgres --version)}"; }
 own_rules() { grep -v '# upgrade$' "$PGDATA/pg_hba.conf"; }
 
 # Replaces pg_hba.conf with the output of the command, and waits until new connections follow it.
@@ -195,23 +207,29 @@ set_rules() {
     sync -f "$PGDATA"
     mv "$PGDATA/pg_hba.new" "$PGDATA/pg_hba.conf"
     sync -f "$PGDATA"
+    reload
+}
+
+reload() {
     before=$(sql -c 'SELECT now() FROM pg_reload_conf()')
     until [ "$(sql -c "SELECT pg_conf_load_time() >= '$before'")" = t ]; do sleep 0.1; done
 }
 
+# The argument is a data directory.
 rejecting_rules() {
     printf '%s # upgrade\n' 'local all postgres trust' 'local all all reject' 'host all all all reject'
-    own_rules
+    grep -v '# upgrade$' "$1/pg_hba.conf"
 }
 
 # Fails if the server has something that its dump would lack.
 check_dumpable() {
-    problems=$(sql <<'SQL'
+    problems=$(sql -v group="${GROUP:-}" <<'SQL'
 SELECT format('The database %s allows no connections. Allow them, or drop it.', datname)
     FROM pg_database WHERE NOT datallowconn AND datname <> 'template0';
 SELECT format('The subscription %s is enabled. Disable it.', subname) FROM pg_subscription WHERE subenabled;
 SELECT format('The replication slot %s would be lost. Drop it.', slot_name)
-    FROM pg_replication_slots WHERE NOT temporary AND slot_name !~ '^flotilla_[0-9a-f]{8}_';
+    FROM pg_replication_slots WHERE NOT temporary AND slot_name !~ '^flotilla_[0-9a-f]{8}_'
+        AND slot_name !~ ('^' || replace(:'group', '-', '_') || '_[abc]$');
 SELECT format('The transaction %s is prepared. Commit it or roll it back.', gid) FROM pg_prepared_xacts;
 SELECT format('The tablespace %s is outside the data directory. Move its tables, and drop it.', spcname)
     FROM pg_tablespace WHERE oid >= 16384;
@@ -222,25 +240,63 @@ SQL
     [ -z "$problems" ] || fail "$problems"
 }
 
-# Prints the settings of postgresql.conf and of the files that it includes, as "dump" prints those of
-# ALTER SYSTEM.
+# Prints the settings of postgresql.conf and of the files that it includes, except Patroni's own.
 dump_configuration() {
-    sql -v prefix="$SETTING" <<'SQL'
-SELECT format('%s%s = ''%s''', :'prefix', name, regexp_replace(setting, '([''\\])', '\1\1', 'g'))
-    FROM pg_file_settings WHERE sourcefile !~ '/(postgresql.auto|flotilla).conf$' AND name IS NOT NULL ORDER BY seqno;
-SQL
+    dump_settings "sourcefile !~ '/(postgresql.auto|flotilla).conf\$' ${GROUP:+AND name NOT IN ('cluster_name',
+        'hba_file', 'ident_file', 'listen_addresses', 'port', 'unix_socket_directories', 'max_slot_wal_keep_size',
+        'synchronous_standby_names', 'primary_conninfo', 'primary_slot_name') AND name !~ '^recovery_target'}"
 }
 
-# The first pause is for clients that were logging in under the earlier rules.
+# The first pause is for clients that were logging in under the earlier rules. Standbys stay.
 shut_out_clients() {
-    set_rules rejecting_rules
-    until sleep 1 && [ "$(sql -c "SELECT count(pg_terminate_backend(pid)) FROM pg_stat_activity
-        WHERE client_addr IS NOT NULL OR backend_type = 'client backend' AND usename <> 'postgres'")" = 0 ]; do :; done
+    set_rules rejecting_rules "$PGDATA"
+    until sleep 1 && [ "$(sql -c "SELECT count(pg_terminate_backend(pid)) FROM pg_stat_activity WHERE
+        client_addr IS NOT NULL AND datid IS NOT NULL OR backend_type = 'client backend' AND usename <> 'postgres'")" = 0 ]; do :; done
+}
+
+# Schedulers such as pg_cron, and the superuser within the container, do not pass through those rules.
+# The setting ends with the directory that has its file.
+stop_writes() {
+    include="include_if_exists '${UPGRADE##*/}/flotilla.conf'" file=$PGDATA/postgresql${GROUP:+.base}.conf
+    grep -qxF "$include" "$file" || printf '\n%s\n' "$include" >>"$file"
+    echo 'default_transaction_read_only = on' >"$UPGRADE/flotilla.conf"
+    reload
+    [ "$(PGOPTIONS='' sql -c "SELECT current_setting('default_transaction_read_only')::bool AND NOT EXISTS (
+        SELECT FROM pg_db_role_setting, unnest(setconfig) s WHERE s ~* '^default_transaction_read_only=(of|f|n|0)')")" = t ] ||
+        fail "A setting turns default_transaction_read_only off, so the upgrade cannot stop all writes. Reset it first."
+    sleep 1
+    since=$(sql -c 'SELECT now()') said=
+    until [ "$(sql -c "SELECT count(*) FROM pg_stat_activity WHERE xact_start < '$since'
+        AND backend_type NOT IN ('autovacuum worker', 'walsender')")" = 0 ]; do
+        [ -n "$said" ] || echo "Waiting for transactions of the superuser or of background workers to end." >&2
+        said=yes
+        sleep 1
+    done
+}
+
+become_primary() {
+    [ "$(sql -c 'SELECT pg_is_in_recovery()')" = f ] || patronictl switchover --force --candidate "$MEMBER" >/dev/null
+    for _ in $(seq 30); do
+        [ "$(sql -c 'SELECT pg_is_in_recovery()')" = t ] || return 0
+        sleep 1
+    done
+    fail "$MEMBER has not become the primary. See flotilla exec $MEMBER -- patronictl list."
+}
+
+# Prints what changes if the server restarts, or loses its role.
+server_life() { sql -c 'SELECT pg_postmaster_start_time(), pg_is_in_recovery()'; }
+
+pause_group() {
+    touch "${PGDATA%/*}/paused"
+    sync -f "$PGDATA"
+    patronictl pause --wait >/dev/null
+    curl -fs -m 10 -o /dev/null http://127.0.0.1:8008/primary || fail "Another member has become the primary."
 }
 
 # The server runs this when prepare_upgrade has ended. If the server is shutting down, its successor
-# decides instead.
+# decides instead. A paused Patroni takes a moment to shut down, and leaves the server running.
 cancel_upgrade() {
+    [ -z "${GROUP:-}" ] || until sleep 8 && curl -s -m 5 -o /dev/null http://127.0.0.1:8008/liveness; do :; done
     until pg_isready --quiet; do sleep 0.2; done
     rm -rf "$UPGRADE"
     set_rules own_rules
@@ -250,24 +306,32 @@ cancel_upgrade() {
 # the dump is complete, and then waits to be killed. All its children are killed with it, so the
 # process that waits for its lock is a child of the server.
 prepare_upgrade() {
-    [ "$1" != "${PG_MAJOR:-unknown}" ] || return 0
-    [ -e /dev/shm/has-login ] || fail 'First deploy the key "database" with the running version.'
+    [ "$1" != "$(own_version)" ] || return 0
+    [ -e /dev/shm/has-login ] || [ -e "$PGDATA/has_superuser" ] || fail 'First deploy the key "database" with the running version.'
     [ "$(sql -c 'SHOW hba_file')" = "$PGDATA/pg_hba.conf" ] ||
         fail "The setting hba_file prevents the upgrade from shutting out clients. Remove it first."
     check_dumpable
     exec 9>/dev/shm/upgrade.lock
     flock -n 9 || fail "Another upgrade of this database is in progress."
+    [ -z "${GROUP:-}" ] || become_primary
+    life=$(server_life)
+    [ -n "${GROUP:-}" ] || [ "${1#ha-}" = "$1" ] || [ "$(sql -c "SELECT count(*) FROM pg_hba_file_rules WHERE
+        user_name <> '{all}' OR database NOT IN ('{all}', '{replication}') OR auth_method = 'reject'")" = 0 ] ||
+        fail 'A database with "ha" cannot keep your own rules in pg_hba.conf. Remove them first.'
     printf '%s\n' "$2" >/dev/shm/upgrade.sh
     sql -c "COPY (SELECT WHERE false) TO PROGRAM
         'flock /dev/shm/upgrade.lock sh /dev/shm/upgrade.sh cancel_upgrade </dev/null >/dev/null &'"
     echo "The database accepts no clients until its new version has loaded this dump." >&2
     rm -rf "$UPGRADE"
     shut_out_clients
-    check_dumpable # a client may have changed something meanwhile
     mkdir "$UPGRADE"
+    stop_writes
+    check_dumpable # a client may have changed something meanwhile
     cp /dev/shm/upgrade.sh "$UPGRADE/recipe"
-    echo "${PG_MAJOR:-$(postgres --version)}" >"$UPGRADE/from"
+    own_version >"$UPGRADE/from"
     (dump_configuration; dump) >"$UPGRADE/dump.new"
+    [ -z "${GROUP:-}" ] || pause_group
+    [ "$(server_life)" = "$life" ] || fail "The server has restarted during the dump."
     sync -f "$UPGRADE"
     mv "$UPGRADE/dump.new" "$UPGRADE/dump"
     echo
@@ -301,11 +365,14 @@ analyze_and_verify() {
 }
 
 # Loads the dump into the empty $PGDATA.new, and swaps the directories. The second server shows that
-# the restored settings work. After a failure, further starts of the release fail at once.
+# the restored settings work. The start script admits clients, and removes $PGDATA.unused before
+# that. After a failure, further starts of the release fail at once.
 finish_upgrade() {
     echo "Loading the dump of PostgreSQL $(cat "$UPGRADE/from")"
-    own_rules >"$PGDATA.new/pg_hba.conf"
-    cp "$PGDATA/pg_ident.conf" "$PGDATA.new"
+    if [ -z "${GROUP:-}" ] && [ ! -e "$PGDATA/has_superuser" ]; then
+        own_rules >"$PGDATA.new/pg_hba.conf"
+        cp "$PGDATA/pg_ident.conf" "$PGDATA.new"
+    fi
     for step in restore analyze_and_verify; do
         PGDATA=$PGDATA.new sh "$0" with_temporary_server $step "$@" <"$UPGRADE/dump" >>"$UPGRADE/log" 2>&1 && continue
         rm -rf "$UPGRADE/dump" "$PGDATA.new"
@@ -314,8 +381,11 @@ finish_upgrade() {
         exit 1
     done
     grep '^warning: ' "$UPGRADE/log" >&2 || true
+    rejecting_rules "$PGDATA.new" >"$UPGRADE/rules"
+    mv "$UPGRADE/rules" "$PGDATA.new/pg_hba.conf"
     rm -rf "$PGDATA.replaced"
     touch "$PGDATA"
+    cp "$UPGRADE/from" "$PGDATA.unused"
     sync -f "$PGDATA.new"
     mv -T "$PGDATA" "$PGDATA.replaced"
     mv -T "$PGDATA.new" "$PGDATA"
@@ -325,6 +395,7 @@ finish_upgrade() {
 
 # The files of the previous version stay for a week, and until a backup has the new ones.
 dump_and_expire() {
+    [ -z "${GROUP:-}" ] || use_primary
     (dump)
     [ -z "$(find "${PGDATA:-}.replaced" -maxdepth 0 -mtime +7 2>/dev/null)" ] || rm -rf "$PGDATA.replaced"
 }

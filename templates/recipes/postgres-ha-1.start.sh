@@ -4,7 +4,7 @@ set -e
 umask 077
 cd /var/lib/postgresql
 fail() { echo "$*" >&2; exit 1; }
-identify() { pg_controldata 2>/dev/null | sed -n 's/^Database system identifier: *//p'; }
+identify() { od -An -N8 -tu8 pgdata/global/pg_control 2>/dev/null | tr -d ' '; } # in every version
 others=$(printf '%s\n' "$GROUP-a" "$GROUP-b" "$GROUP-c" | grep -vx "${MEMBER:?}")
 
 # Runs SQL as the superuser, on the primary.
@@ -34,36 +34,43 @@ SQL
 
 # The file has_superuser says that all members can log in as "postgres".
 create_new() {
-  rm -rf new
+  rm -rf pgdata.new
   printf '%s\n' "$SUPERUSER_PASSWORD" >/tmp/password
-  initdb --username postgres --pwfile /tmp/password --encoding UTF8 --data-checksums new
-  postgres --single -j -c exit_on_error=on -D new postgres >/dev/null <<SQL
+  initdb --username postgres --pwfile /tmp/password --encoding UTF8 --data-checksums pgdata.new
+  postgres --single -j -c exit_on_error=on -D pgdata.new postgres >/dev/null <<SQL
 CREATE ROLE app LOGIN CREATEDB PASSWORD E'$(printf %s "$POSTGRES_PASSWORD" | od -An -v -tx1 | tr -d '\n' | sed 's/ /\\x/g')';
 
 CREATE DATABASE app OWNER app;
 SQL
   # Only a superuser can create these extensions.
-  postgres --single -j -c exit_on_error=on -D new app >/dev/null <<'SQL'
+  postgres --single -j -c exit_on_error=on -D pgdata.new app >/dev/null <<'SQL'
 DO $$DECLARE wanted name; BEGIN
   FOR wanted IN SELECT name FROM pg_available_extensions WHERE name IN ('postgis', 'vector') LOOP
     EXECUTE format('CREATE EXTENSION %I', wanted);
   END LOOP;
 END$$
 SQL
-  touch new/has_superuser
+  touch pgdata.new/has_superuser
 }
 
 initialize() {
   create_new
-  sync -f new
-  mv -T new pgdata
+  sync -f pgdata.new
+  mv -T pgdata.new pgdata
 }
-[ ! -s pgdata/PG_VERSION ] || [ "$(cat pgdata/PG_VERSION)" = "$PG_MAJOR" ] ||
-  fail "The data is of PostgreSQL $(cat pgdata/PG_VERSION). Add a database of version $PG_MAJOR, and load a dump into it."
+
+# Patroni creates postgresql.base.conf.
+check_data() {
+  [ -e pgdata/has_superuser ] || [ -e pgdata/postgresql.base.conf ] ||
+    fail 'The data is of a database without "ha". Remove that key, and run flotilla deploy --upgrade-database.'
+  [ "$(cat pgdata/PG_VERSION)" = "$PG_MAJOR" ] ||
+    fail "The data is of PostgreSQL $(cat pgdata/PG_VERSION). Put that version into the service file, and run flotilla deploy --upgrade-database."
+}
 
 # The temporary copies that restore or verify a backup run without Patroni.
 if [ -z "$CONSUL_ADDR" ] || [ "${SERVICE#restoring-}" != "$SERVICE" ]; then
   [ -d pgdata ] || initialize
+  check_data
   exec postgres -h 0.0.0.0 -k /tmp
 fi
 
@@ -71,12 +78,12 @@ fi
 # A key for each member has the identifier that the member used last. A project that is created again has new
 # secrets, and so new keys.
 keys_of() { echo "${KEYS:?}/id-$(echo "$1" | sha256sum | cut -c 1-8)"; }
-consul() { key=$1; shift; curl -s -m 5 -H "X-Consul-Token: $CONSUL_HTTP_TOKEN" "$@" "http://$CONSUL_ADDR/v1/kv/$keys/$key?raw"; }
+consul() { path=$1; shift; curl -s -m 5 -H "X-Consul-Token: $CONSUL_HTTP_TOKEN" "$@" "http://$CONSUL_ADDR/v1/kv/$path?raw"; }
 get() {
-  until reply=$(consul "$1" -w ' %{http_code}') && case $reply in *' 200' | *' 404') ;; *) false ;; esac; do sleep 1; done
+  until reply=$(consul "${2:-$keys}/$1" -w ' %{http_code}') && case $reply in *' 200' | *' 404') ;; *) false ;; esac; do sleep 1; done
   case $reply in *' 200') echo "${reply% *}" ;; esac
 }
-put() { until consul "$1" -f -o /dev/null -X PUT -d "$2"; do sleep 1; done; }
+put() { until consul "$keys/$1" -f -o /dev/null -X PUT -d "$2"; do sleep 1; done; }
 another_runs() {
   for other in $others; do
     curl -fs -m 2 -o /dev/null "http://$other:8008/health" && return
@@ -87,10 +94,8 @@ another_runs() {
 can_replicate() { PGPASSWORD=$3 psql -X -h "$1" -U "$2" -d 'replication=true connect_timeout=2' -c IDENTIFY_SYSTEM >/dev/null 2>&1; }
 
 # A pasted group keeps its keys, whose path came from the application's password.
-keys=$(keys_of "$POSTGRES_PASSWORD")
-pasted_keys=$keys pasted_id=$(get current)
-keys=$(keys_of "$PATRONI_RESTAPI_PASSWORD")
-[ -z "$pasted_id" ] || [ -n "$(get current)$(get moved)" ] || put moved "$pasted_keys"
+keys=$(keys_of "$PATRONI_RESTAPI_PASSWORD") pasted_keys=$(keys_of "$POSTGRES_PASSWORD")
+[ -z "$(get current "$pasted_keys")" ] || [ -n "$(get current)$(get moved)" ] || put moved "$pasted_keys"
 moved=$(get moved)
 keys=${moved:-$keys}
 
@@ -136,6 +141,28 @@ SQL
   )" = t ]
 }
 
+# See "another major version" in postgres-1.sh. Only a paused group cannot have taken commits since its dump.
+is_paused() { get "$(identify)/config" "$KEYS" | grep -q '"pause": *true'; }
+upgrade=pgdata/pgsql_tmp.upgrade
+if [ -e pgdata.unused ] && { [ ! -e pgdata ] || [ "$(cat pgdata.unused)" = "ha-$PG_MAJOR" ]; }; then
+  if [ -e pgdata.replaced ]; then
+    echo "The upgrade has ended before it admitted clients, so the previous data returns."
+    rm -rf pgdata.new
+    [ ! -e pgdata ] || mv -T pgdata pgdata.new
+    mv -T pgdata.replaced pgdata
+  fi
+  [ ! -e pgdata/has_superuser ] || put current "$(identify)"
+  rm pgdata.unused
+  sync -f .
+fi
+if [ -e $upgrade/from ] && [ "$(cat $upgrade/from)" != "ha-$PG_MAJOR" ]; then
+  [ -e $upgrade/dump ] || fail "$(cat $upgrade/failure 2>/dev/null || echo "The previous version has left no dump.")"
+  [ ! -e pgdata/has_superuser ] || is_paused || fail "The group was resumed after its dump, so the data is unchanged."
+  create_new
+  sh $upgrade/recipe finish_upgrade -k /tmp
+fi
+rm -rf $upgrade pgdata.new
+
 id=$(get current) last=$(get "$MEMBER") deadline=$(($(date +%s) + 60))
 [ "$MEMBER" != "$GROUP-a" ] || [ -n "$id$(identify)" ] || initialize
 own=$(identify)
@@ -143,11 +170,12 @@ if [ -n "$own" ] && [ "$own" != "$id" ]; then
   # An identifier begins with the time at which the database was created.
   newest=$(printf '%s\n' "$own" "$id" | sort -n | tail -n 1)
   if [ -z "$id" ] || [ "$last" = "$id" ] || { [ "$own" != "$last" ] && [ "$own" = "$newest" ]; }; then
-    # The database is new, or a restore has replaced this member's volume.
+    # The database is new, or a restore or an upgrade has replaced this member's data.
+    check_data
     put current "$own"
     id=$own
   else
-    echo "The database was restored without this member. Its old data stays in $PWD/replaced for a week."
+    echo "The database was restored or converted without this member. Its old data stays in $PWD/replaced for a week."
     rm -rf replaced
     touch pgdata
     mv pgdata replaced
@@ -163,12 +191,19 @@ if [ -z "$own" ]; then
   id=$(get current)
   [ -n "$id" ] || fail "The key $keys/current is missing. Restart a member that has data."
 fi
+[ -z "$own" ] || check_data
 put "$MEMBER" "$id"
 while sleep 2; do
-  find . -maxdepth 1 -name replaced -mtime +7 -exec rm -rf {} + || true
+  find . -maxdepth 1 -name '*replaced' -mtime +7 -exec rm -rf {} + || true
   current=$(get current)
   [ "${current:-$id}" = "$id" ] || { kill $$; break; }
 done &
+
+# Patroni overrides these settings of a restored or converted database with its own.
+limits=
+for name in max_connections max_locks_per_transaction max_prepared_transactions max_worker_processes; do
+  [ -z "$own" ] || ! value=$(postgres -C $name) || limits="$limits $name: $value,"
+done
 
 # Arguments: the role with which Patroni logs in and replicates, and its password.
 configure() {
@@ -186,6 +221,7 @@ postgresql:
   connect_address: $MEMBER:5432
   data_dir: $PGDATA
   pgpass: /tmp/pgpass
+  pre_promote: sh -c '[ ! -e $PGDATA.unused ] || { rm $PGDATA.unused && sync -f $PGDATA; }'
   basebackup: {checkpoint: fast}
   authentication: {superuser: $credentials, replication: $credentials}
   parameters: {unix_socket_directories: /tmp}
@@ -205,7 +241,7 @@ bootstrap:
     synchronous_mode: true
     synchronous_mode_strict: true
     synchronous_node_count: 2
-    postgresql: {use_pg_rewind: true, parameters: {max_slot_wal_keep_size: 8GB}}
+    postgresql: {use_pg_rewind: true, parameters: {$limits max_slot_wal_keep_size: 8GB}}
 END
   mv /tmp/patroni.new /tmp/patroni.yaml
 }
@@ -217,6 +253,11 @@ leave_pasted_login() {
   done
   configure postgres "$SUPERUSER_PASSWORD"
   kill -HUP $$
+}
+
+resume() {
+  curl -fs -m 10 -o /dev/null -u "patroni:$PATRONI_RESTAPI_PASSWORD" -X PATCH -d '{"pause": null}' http://127.0.0.1:8008/config &&
+    rm paused
 }
 
 configure postgres "$SUPERUSER_PASSWORD"
@@ -239,6 +280,7 @@ while sleep 1; do
     rm rejoining
     sync -f .
   fi
+  if [ -e paused ] && [ ! -e pgdata.unused ] && [ ! -e $upgrade ]; then resume || true; fi
 done &
 while sleep 20; do
   [ ! -e pgdata/has_superuser ] || login=postgres login_password=$SUPERUSER_PASSWORD

@@ -35,6 +35,7 @@
     PG_MAJOR: '{{version}}'
     PATH: /usr/lib/postgresql/{{version}}/bin:/usr/local/bin:/usr/bin:/bin
     PGDATA: /var/lib/postgresql/pgdata
+    FLOTILLA_OWNS_VOLUME: '1'
     PGHOST: /tmp
     PGUSER: app
     POSTGRES_USER: app

@@ -3,6 +3,7 @@
 
 Usage: postgres_ha.py PROGRAM [STEP...]. The steps are in STEPS, and the default is all. Needs root, and the packages patroni, python3-consul
 and haproxy. With PATRONI_PACKAGES=DIRECTORY, the members run the Patroni that `pip install --target DIRECTORY` has installed.
+The step major_version needs OTHER_POSTGRES=DIRECTORY, a relocatable PostgreSQL of a later version such as conda-forge's.
 If the first step is `modernize`, the group begins with the services that a file of the first edition gets.
 
 The stand-in for Spilo has what the recipe uses of that image: dash, curl, Patroni, PostgreSQL in /usr/lib/postgresql, and the user postgres,
@@ -33,9 +34,13 @@ FAILOVER_LIMIT_S = 30
 QUORUM_LOSS_S = 40
 STEPS = ["server_restart", "quorum_loss", "switchover", "partition", "machine_loss", "standby_loss", "interrupted_rejoin", "missed_log",
          "connection", "password", "verification", "own_dump", "dropped_table_without_second_member", "dropped_table",
-         "dropped_table_without_first_member", "replacement", "release", "environment"]
+         "dropped_table_without_first_member", "replacement", "release", "conversion", "major_version", "environment"]
+OTHER_POSTGRES = os.environ.get("OTHER_POSTGRES", "")
+PROGRAMS = ("postgres", "initdb", "pg_ctl", "pg_isready", "psql", "pg_dump", "pg_dumpall", "pg_basebackup", "pg_controldata", "pg_rewind")
 PATRONI_MODULES = ("patroni", "consul", "psycopg2", "psutil", "yaml", "click", "dateutil", "prettytable", "wcwidth", "urllib3", "requests", "idna",
                    "certifi", "chardet", "charset_normalizer", "six.py", "cdiff.py")
+BROKEN_TABLE = ("CREATE FUNCTION valid() RETURNS bool RETURN true; CREATE TABLE broken (id int CHECK (valid())); INSERT INTO broken VALUES (1); "
+                "CREATE OR REPLACE FUNCTION valid() RETURNS bool RETURN false")
 INTERRUPT_COPY = """patronictl reinit --force $(sed -n "s/^scope: '\\(.*\\)'/\\1/p" /tmp/patroni.yaml) $MEMBER &
 until copier=$(pidof pg_basebackup) && [ -e $PGDATA/backup_label ]; do :; done
 kill -STOP $copier
@@ -54,11 +59,21 @@ services:
 """
 
 
+def other_version() -> str:
+    return str(re.findall(r"\d+", run(f"{OTHER_POSTGRES}/bin/postgres", "--version"))[0])
+
+
 def write_spilo(directory: pathlib.Path) -> str:
     home = database_images.postgres_home()
     replication = ("bin/pg_rewind", "lib/libpqwalreceiver.so")
     tools = images.Layer().copy("/usr/bin/dash", "/usr/bin/curl", *(home / name for name in replication))
-    tools.symlink("/usr/bin/sh", "dash").directory("/var/lib/postgresql", uid=999, gid=999).whiteout("/var/lib/postgresql/data")
+    tools.symlink("/usr/bin/sh", "dash").directory("/var/lib/postgresql", uid=101, gid=103).whiteout("/var/lib/postgresql/data")
+    tools.file("/etc/passwd", "root:x:0:0::/root:/bin/sh\npostgres:x:101:103::/tmp:/bin/sh\n").file("/etc/group", "root:x:0:\npostgres:x:103:\n")
+    if OTHER_POSTGRES:
+        other = pathlib.Path(OTHER_POSTGRES)
+        tools.copy(*(other / "bin" / name for name in PROGRAMS), other / "share",
+                   *(other / "lib" / f"{name}.so" for name in ("plpgsql", "dict_snowball", "libpqwalreceiver")), skip=["man", "doc", "terminfo", "locale"])
+        tools.symlink(f"/usr/lib/postgresql/{other_version()}", str(other))
     for name, module in (("patroni", "patroni.__main__ import main"), ("patronictl", "patroni.ctl import ctl as main")):
         tools.file(f"/usr/local/bin/{name}", f'#!/usr/bin/python3\nfrom {module}\nif __name__ == "__main__":\n    main()\n', 0o755)
     tools.copy(*pathlib.Path("/usr/lib/python3/dist-packages").glob("prettytable-*"))
@@ -267,7 +282,8 @@ class Database:
         self.check_rows()
         self.site.operator.write("password", "it's a \\ $new; one")
         self.shell("flotilla secret set db-password <../password")
-        wait_until("the client has the password", lambda: "%24new" in self.shell("flotilla exec writer -- sh -c 'echo $DATABASE_URL' || true"), LIMIT_S, 2)
+        wait_until("the client has the password", lambda: "one@" in self.shell("flotilla exec writer -- sh -c 'echo $DATABASE_URL' || true"), LIMIT_S, 2)
+        self.forgotten = 0
         self.wait_for_commits()
         check(self.sql("SHOW is_superuser") == ["on" if self.was_pasted else "off"], "app has the wrong privileges")
 
@@ -281,8 +297,7 @@ class Database:
 
     def verification(self) -> None:
         """A row that violates its table's constraint is dumped, but does not load."""
-        self.sql("CREATE FUNCTION valid() RETURNS bool RETURN true; CREATE TABLE broken (id int CHECK (valid())); INSERT INTO broken VALUES (1); "
-                 "CREATE OR REPLACE FUNCTION valid() RETURNS bool RETURN false")
+        self.sql(BROKEN_TABLE)
         self.site.flotilla("backups", "now")
         output = self.site.flotilla("backups", "verify", "db", expected=1)
         check(re.search("shop-db-data: failed: .*violates check constraint", output), output)
@@ -352,6 +367,59 @@ class Database:
     def release(self) -> None:
         self.edit_file("    ha: true\n", "    ha: true\n    container: {shm_size: 128MiB}\n")
         self.shell("flotilla deploy")
+
+    def convert(self, text: str) -> None:
+        self.site.operator.write("shop/flotilla.yaml", text)
+        output = self.shell("flotilla deploy", 1)
+        check("run flotilla deploy --upgrade-database" in output, output)
+        print(self.shell("flotilla deploy --upgrade-database"), flush=True)
+        self.wait_for_commits()
+        self.check_rows()
+
+    def fail_to_convert(self, text: str) -> None:
+        """The new server cannot load a row that violates its table's constraint."""
+        self.sql(BROKEN_TABLE)
+        self.site.operator.write("shop/flotilla.yaml", text)
+        output = self.shell("flotilla deploy --upgrade-database", 1)
+        print(output, flush=True)
+        check("violates check constraint" in output, output)
+        self.wait_for_commits()
+        self.sql("DROP TABLE broken; DROP FUNCTION valid")
+
+    def conversion(self) -> None:
+        """The way back finds the volumes and the keys of the first group."""
+        replicated = self.shell("cat flotilla.yaml")
+        image = database_images.write(self.directory, "postgres").reference
+        plain = re.sub("    ha: true\n(    .*\n)*", f"    image: {image}\n", replicated)
+        self.switch_to("db-b")
+        self.shell("flotilla exec db-b -- patronictl edit-config --force -p max_connections=120")
+        self.wait_settled()
+        self.fail_to_convert(plain)
+        self.wait_settled()
+        self.convert(plain)
+        check("db-a" not in self.shell("flotilla ps"), "the members are not removed")
+        self.fail_to_convert(replicated)
+        self.convert(replicated)
+        check(self.sql("SHOW max_connections") == ["120"], "a setting is lost")
+
+    def major_version(self) -> None:
+        """The first attempt is interrupted when the dump is complete, and the group is paused."""
+        if not OTHER_POSTGRES:
+            print("major_version: skipped without OTHER_POSTGRES")
+            return
+        older = self.shell("cat flotilla.yaml")
+        newer = re.sub(r"postgres:\d+", f"postgres:{other_version()}", older)
+        self.site.operator.write("shop/flotilla.yaml", newer)
+        self.shell("flotilla deploy --upgrade-database & trap 'kill -KILL $!' EXIT; "
+                   "until flotilla exec db-a -- test -e /var/lib/postgresql/paused; do kill -0 $!; done")
+        self.wait_for_commits()
+        wait_until("the group is resumed", lambda: "Maintenance" not in self.shell("flotilla exec db-c -- patronictl list"), LIMIT_S, 1)
+        self.fail_to_convert(newer)
+        self.wait_settled()
+        self.convert(newer)
+        check(self.sql("SHOW server_version_num")[0].startswith(other_version()), "the version has not changed")
+        self.wait_settled()
+        self.convert(older)
 
     def environment(self) -> None:
         """The second deployment finds the keys of the first."""

@@ -8,7 +8,7 @@ import psycopg2
 
 connection = None
 with open(os.environ["STATE_DIRECTORY"] + "/outcomes", "a", buffering=1) as outcomes:
-    for number in itertools.count():
+    for number in itertools.count(int(time.monotonic() * 100) % 10**9):  # a restart repeats no number
         try:
             if connection is None:
                 connection = psycopg2.connect(os.environ["DATABASE_URL"], connect_timeout=3)

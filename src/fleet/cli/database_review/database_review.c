@@ -30,12 +30,42 @@ static bool lists_volume(const struct manifest *service, const json_t *volume)
     return false;
 }
 
+struct bytes database_review_member_version(const struct manifest *member)
+{
+    for (uint32_t i = 0; i < member->env.count; i++) {
+        if (bytes_eq_str(member->env.at[i].name, "PG_MAJOR")) {
+            return member->env.at[i].text;
+        }
+    }
+    return BYTES_LITERAL("");
+}
+
 /* What the running services of a volume have in common with a database of the file. */
 struct volume_users {
     uint64_t dumped_port; /* of a service with backup.dump; 0 if there is none */
     bool has_name;
     bool has_port_or_image;
+    /* Of the services with backup.dump: */
+    const char *other_form; /* the name of one that differs in "ha", or NULL */
+    bool has_same_form;     /* another one does not, and is not stopped */
+    bool has_other_major;   /* one is a member of a group of another version */
 };
+
+static void compare_server(const struct manifest *database, const json_t *user, const json_t *file,
+                           struct volume_users *found)
+{
+    const bool is_member =
+        json_member_text(json_object_get(file, "place"), "replica_group").len > 0;
+    found->dumped_port = client_number(file, "port");
+    if (is_member != (database->place.replica_group.len > 0)) {
+        found->other_form = client_text(user, "name");
+        return;
+    }
+    found->has_same_form |= json_is_true(json_object_get(user, "enabled"));
+    found->has_other_major |=
+        is_member && !bytes_eq(json_member_text(json_object_get(file, "env"), "PG_MAJOR"),
+                               database_review_member_version(database));
+}
 
 /* Returns the name of an image without its registry and tag. */
 static struct bytes program_of(struct bytes image)
@@ -63,7 +93,7 @@ static int inspect_users(const struct client *client, const struct manifest *dat
         CLIENT_TRY(stable > 0 ? client_json(client, bytes_of_str(target), &release) : CLIENT_OK);
         const json_t *file = json_object_get(release, "file");
         if (client_text(json_object_get(file, "backup"), "dump")[0] != '\0') {
-            found->dumped_port = client_number(file, "port");
+            compare_server(database, user, file, found);
         }
         found->has_name |= bytes_eq_str(database->name, name) ||
                            bytes_eq(database->name, json_member_text(file, "short_name"));
@@ -76,25 +106,33 @@ static int inspect_users(const struct client *client, const struct manifest *dat
 }
 
 static int check_kind_of_data(const struct client *client, const struct manifest *database,
-                              const json_t *volume)
+                              const json_t *volume, struct database_conversion *conversion)
 {
-    const bool was_replicated = json_member_text(volume, "replica_group").len > 0;
+    const bool is_member = database->place.replica_group.len > 0;
     struct volume_users users = {0};
     CLIENT_TRY(inspect_users(client, database, volume, &users));
-    const uint64_t port = users.dumped_port;
-    if (port == 0 ||
-        (port == database->port && was_replicated == (database->place.replica_group.len > 0))) {
-        return CLIENT_OK;
+    if (users.dumped_port != 0 && users.dumped_port != database->port) {
+        (void)client_fail(client, CLIENT_FAILED,
+                          "nothing was changed, because the volume %s has the data of another kind "
+                          "of database",
+                          client_text(volume, "name"));
+        return client_next(CLIENT_FAILED, "add the new database under another name");
     }
-    (void)client_fail(client, CLIENT_FAILED,
-                      "nothing was changed, because the volume %s has the data of %s",
-                      client_text(volume, "name"),
-                      port != database->port ? "another kind of database"
-                      : was_replicated       ? "a database with \"ha\""
-                                             : "a database without \"ha\"");
-    return client_next(CLIENT_FAILED,
-                       "add the new database under another name, and copy the data with flotilla "
-                       "backups now and flotilla backups restore OLD --to NEW");
+    const bool changes_form = users.other_form != NULL && !users.has_same_form;
+    if ((changes_form || users.has_other_major) && !conversion->is_allowed) {
+        (void)client_fail(client, CLIENT_FAILED,
+                          "nothing was changed, because the volume %s has the data of %s",
+                          client_text(volume, "name"),
+                          !changes_form ? "another major version"
+                          : is_member   ? "a database without \"ha\""
+                                        : "a database with \"ha\"");
+        return client_next(CLIENT_FAILED,
+                           "to convert the data, run flotilla deploy --upgrade-database; the "
+                           "database accepts no clients meanwhile");
+    }
+    (void)snprintf(conversion->former_server, sizeof(conversion->former_server), "%s",
+                   changes_form ? users.other_form : "");
+    return CLIENT_OK;
 }
 
 static int check_dropped_volume(const struct client *client, const struct manifest *database,
@@ -130,11 +168,11 @@ static int check_dropped_volume(const struct client *client, const struct manife
 
 static int review_volumes(const struct client *client, const json_t *volumes,
                           const struct manifest *database, const struct manifest *const *all,
-                          size_t count)
+                          size_t count, struct database_conversion *conversion)
 {
     JSON_IN_FOREACH (volume, volumes) {
         if (lists_volume(database, volume)) {
-            return check_kind_of_data(client, database, volume);
+            return check_kind_of_data(client, database, volume, conversion);
         }
     }
     JSON_IN_FOREACH (volume, volumes) {
@@ -148,7 +186,8 @@ static int review_volumes(const struct client *client, const json_t *volumes,
 }
 
 int database_review(const struct client *client, const struct manifest *database,
-                    const struct manifest *const *all, size_t count)
+                    const struct manifest *const *all, size_t count,
+                    struct database_conversion *conversion)
 {
     json_t *response = NULL;
     CLIENT_TRY(client_started_status(client, &response));
@@ -163,8 +202,8 @@ int database_review(const struct client *client, const struct manifest *database
         return CLIENT_OK;
     }
     CLIENT_TRY(client_json(client, BYTES_LITERAL("/v1/fleet/volumes"), &response));
-    const int code =
-        review_volumes(client, json_object_get(response, "volumes"), database, all, count);
+    const int code = review_volumes(client, json_object_get(response, "volumes"), database, all,
+                                    count, conversion);
     json_decref(response);
     return code;
 }

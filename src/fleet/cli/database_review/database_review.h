@@ -7,10 +7,20 @@
 #include "client/client.h"
 #include "manifest/manifest.h"
 
+struct database_conversion {
+    bool is_allowed; /* by --upgrade-database */
+    /* The service that has the data, if the file adds or removes "ha"; otherwise empty. */
+    char former_server[MANIFEST_NAME_MAX + 1];
+};
+
 /* Fails if the cluster cannot run recipes, if `database` would be empty while the file drops a
- * running database of its kind, or if its volume has the data of another kind. `database` is a
- * service of a recipe, and `all` has the `count` services of its file. Returns an exit code. */
+ * running database of its kind, or if its volume has data that it cannot use or may not convert.
+ * `database` is a service of a recipe, and `all` has the `count` services of its file. Sets
+ * `conversion->former_server`, and returns an exit code. */
 int database_review(const struct client *client, const struct manifest *database,
-                    const struct manifest *const *all, size_t count);
+                    const struct manifest *const *all, size_t count,
+                    struct database_conversion *conversion);
+/* Returns the major version of a member of a database with "ha". */
+struct bytes database_review_member_version(const struct manifest *member);
 
 #endif

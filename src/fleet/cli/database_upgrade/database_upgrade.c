@@ -104,11 +104,18 @@ static int await_dump(const struct client *client, pid_t child, int done_fd, pid
 }
 
 int database_upgrade_begin(const struct client *client, const json_t *service, const char *version,
-                           pid_t *ret_child)
+                           bool must_run, pid_t *ret_child)
 {
     const json_t *instance = find_ready_instance(service);
     int ends[2] = {-1, -1};
     *ret_child = 0;
+    if (instance == NULL && must_run) {
+        (void)client_fail(client, CLIENT_FAILED,
+                          "nothing was changed, because %s has the data, and is not running",
+                          client_text(service, "name"));
+        return client_next(CLIENT_FAILED, "run flotilla start /%s, and then this command again",
+                           client_text(service, "name"));
+    }
     if (instance == NULL) {
         return client_fail(client, CLIENT_OK,
                            "warning: %s is not running, so its data is not converted. The new "

@@ -3,6 +3,7 @@
 #ifndef FLEET_CLI_CLI_DEPLOY_H
 #define FLEET_CLI_CLI_DEPLOY_H
 
+#include "database_review/database_review.h"
 #include "fleet_cli/fleet_cli.h"
 #include "image_config/image_config.h"
 #include "service_file/doc_services.h"
@@ -37,6 +38,7 @@ struct deploy_service_definition {
     bool opens_port;                /* publishes a port that its last release did not */
     char query[CLI_FLEET_PATH_MAX]; /* "&artifact=HASH" once `dir` is uploaded */
     char major_version[16]; /* of the database in the fetched image; empty if it is unknown */
+    struct database_conversion conversion;
     /* The services that the file no longer has, and that write to a volume which this one takes
      * over. Maps their names to true if they are removed first, and to false if they are only
      * stopped. May be NULL. */

@@ -529,6 +529,15 @@ static int remove_orphan(const struct deploy_command *d, const char *name)
     return CLIENT_OK;
 }
 
+static bool is_predecessor(const struct deploy_command *d, const char *name)
+{
+    bool found = false;
+    for (size_t i = 0; i < d->count && !found; i++) {
+        found = json_object_get(d->services[i].predecessors, name) != NULL;
+    }
+    return found;
+}
+
 int cli_deploy_handle_orphans(const struct deploy_command *d)
 {
     JSON_IN_FOREACH (service, json_object_get(d->deployed, "services")) {
@@ -537,7 +546,7 @@ int cli_deploy_handle_orphans(const struct deploy_command *d)
             cli_deploy_removes_first(d, name)) {
             continue;
         }
-        if (!fleet_options(d->work)->remove_orphans) {
+        if (!fleet_options(d->work)->remove_orphans && !is_predecessor(d, name)) {
             (void)client_fail(&d->work->client, CLIENT_OK,
                               "warning: %s/%s is deployed, but is not in %s; to remove it, deploy "
                               "with --remove-orphans",

@@ -8,6 +8,7 @@
 #include "database_upgrade/database_upgrade.h"
 #include "fleet_cli/cli_deploy.h"
 #include "gateway_cli/gateway_cli.h"
+#include "json_in/json_member.h"
 #include "level/level.h"
 #include "manifest/manifest_database.h"
 #include "manifest/manifest_project.h"
@@ -299,9 +300,11 @@ static int review_databases(const struct deploy_command *d)
     for (size_t i = 0; i < d->count; i++) {
         all[i] = &d->services[i].manifest;
     }
-    for (const struct deploy_service_definition *s = d->services; s < d->services + d->count; s++) {
+    for (struct deploy_service_definition *s = d->services; s < d->services + d->count; s++) {
         if (s->is_chosen && s->database.len > 0) {
-            CLIENT_TRY(database_review(&s->work.client, &s->manifest, all, d->count));
+            s->conversion.is_allowed = s->options.upgrade_database;
+            CLIENT_TRY(
+                database_review(&s->work.client, &s->manifest, all, d->count, &s->conversion));
         }
     }
     return CLIENT_OK;
@@ -330,28 +333,94 @@ static int require_idle_project(const struct deploy_command *d)
                    : CLIENT_OK;
 }
 
+static bool changes_ha(const struct deploy_service_definition *s)
+{
+    return s->conversion.former_server[0] != '\0';
+}
+
+static bool is_member(const struct deploy_service_definition *s)
+{
+    return s->manifest.place.replica_group.len > 0;
+}
+
+/* A database that loses "ha" succeeds its members. One that gets "ha" has no predecessor, because
+ * its server's name stays for the proxy, but a node must also know that this server stops. */
+static void succeed_former_servers(const struct deploy_command *d,
+                                   struct deploy_service_definition *s)
+{
+    s->predecessors = s->predecessors != NULL ? s->predecessors : json_object();
+    JSON_IN_FOREACH (service, is_member(s) ? NULL : json_object_get(d->deployed, "services")) {
+        const struct bytes name = json_member_text(service, "short_name");
+        if (cli_deploy_is_orphan(d, service) && bytes_has_prefix(name, s->database) &&
+            name.len == s->database.len + 2 && name.data[name.len - 2] == '-' &&
+            strchr("abc", name.data[name.len - 1]) != NULL) {
+            (void)json_object_set(s->predecessors, client_text(service, "name"), json_false());
+        }
+    }
+}
+
+static int plan_conversions(const struct deploy_command *d)
+{
+    for (struct deploy_service_definition *s = d->services; s < d->services + d->count; s++) {
+        if (changes_ha(s) && !d->is_recorded) {
+            return client_fail(&d->work->client, CLIENT_FAILED,
+                               "adding or removing \"ha\" requires a file with \"edition: 2\" or "
+                               "\"project\"");
+        }
+        if (changes_ha(s)) {
+            succeed_former_servers(d, s);
+        }
+    }
+    return CLIENT_OK;
+}
+
 static int begin_database_upgrade(const struct deploy_command *d,
                                   const struct deploy_service_definition *s, pid_t *ret_child)
 {
     json_t *services = NULL;
     int code = CLIENT_OK;
+    char version[sizeof("ha-") + sizeof(s->major_version)];
+    const bool is_first_member = s->database.len > 0 && is_member(s) && !s->manifest.backup.skip;
     if (!s->is_chosen || !s->options.upgrade_database ||
-        !manifest_is_single_postgres(&s->manifest)) {
+        !(is_first_member || manifest_is_single_postgres(&s->manifest))) {
         return CLIENT_OK;
     }
     if (s->options.detach) {
         return cli_usage(s->work.call,
                          "--upgrade-database cannot be combined with --detach for PostgreSQL");
     }
+    const struct bytes major = is_first_member ? database_review_member_version(&s->manifest)
+                                               : bytes_of_str(s->major_version);
+    const char *server = changes_ha(s) ? s->conversion.former_server : s->name;
+    (void)snprintf(version, sizeof(version), "%s%.*s", is_first_member ? "ha-" : "",
+                   BYTES_PRINT(major));
     CLIENT_TRY(require_idle_project(d));
     CLIENT_TRY(cli_fleet_get(&s->work.client, CLI_FLEET_SERVICES "?instances", &services));
     JSON_IN_FOREACH (service, json_object_get(services, "services")) {
-        if (cli_fleet_field_is(service, "name", s->name)) {
-            code = database_upgrade_begin(&s->work.client, service, s->major_version, ret_child);
+        if (cli_fleet_field_is(service, "name", server)) {
+            code =
+                database_upgrade_begin(&s->work.client, service, version, changes_ha(s), ret_child);
         }
     }
     json_decref(services);
     return code;
+}
+
+/* The cluster refuses to start a server whose successor runs. A group stays paused until its first
+ * member is back, so that one comes first. */
+static void start_former_servers(const struct deploy_service_definition *s)
+{
+    if (cli_fleet_complete_action(&s->work, s->conversion.former_server, "start") != CLIENT_OK) {
+        (void)client_next(CLIENT_FAILED,
+                          "deploy this file or the earlier one with --upgrade-database");
+        return;
+    }
+    for (void *at = json_object_iter(s->predecessors); at != NULL;
+         at = json_object_iter_next(s->predecessors, at)) {
+        if (strcmp(json_object_iter_key(at), s->conversion.former_server) != 0) {
+            (void)cli_fleet_complete_action(&s->work, json_object_iter_key(at), "start");
+        }
+    }
 }
 
 static int release_with_database_upgrades(struct deploy_command *d)
@@ -361,9 +430,18 @@ static int release_with_database_upgrades(struct deploy_command *d)
     for (size_t i = 0; i < d->count && code == CLIENT_OK; i++) {
         code = begin_database_upgrade(d, &d->services[i], &children[i]);
     }
+    const bool is_dumped = code == CLIENT_OK;
+    for (const struct deploy_service_definition *s = d->services; s < d->services + d->count; s++) {
+        if (code == CLIENT_OK && changes_ha(s) && is_member(s)) {
+            code = cli_fleet_complete_action(&s->work, s->conversion.former_server, "stop");
+        }
+    }
     code = code == CLIENT_OK ? cli_deploy_release(d) : code;
     for (size_t i = 0; i < d->count; i++) {
         database_upgrade_end(children[i]);
+        if (is_dumped && code != CLIENT_OK && changes_ha(&d->services[i])) {
+            start_former_servers(&d->services[i]);
+        }
     }
     return code;
 }
@@ -372,6 +450,7 @@ static int deploy_services(struct deploy_command *d)
 {
     CLIENT_TRY(review_databases(d));
     CLIENT_TRY(cli_deploy_prepare_project(d));
+    CLIENT_TRY(plan_conversions(d));
     if (fleet_options(d->work)->dry_run && !d->is_recorded) {
         return client_fail(&d->work->client, CLIENT_FAILED,
                            "--dry-run requires a file with \"edition: 2\" or \"project\", and "

@@ -37,7 +37,7 @@ static const struct flag FLAGS_DEPLOY[] = {
     {"adopt", FLAG_LIST, "NAME,...|none", "Confirm that these running services belong to the file's project, and replace them", AT(adopt)},
     {"remove-orphans", FLAG_SWITCH, NULL, "Remove the project's services that are not in the file", AT(remove_orphans)},
     {"allow-older", FLAG_SWITCH, NULL, "Deploy a commit that is older than the running one", AT(allow_older)},
-    {"upgrade-database", FLAG_SWITCH, NULL, "Move a database and its data to another major version", AT(upgrade_database)},
+    {"upgrade-database", FLAG_SWITCH, NULL, "Convert a database to another major version, or to or from ha", AT(upgrade_database)},
     FLAG_FORCE, FLAGS_IMAGE,
     {"no-watch", FLAG_SWITCH, NULL, "Return when the release receives all traffic; the cluster keeps monitoring it",
      AT(no_watch)},
