@@ -48,6 +48,10 @@ continue_upgrade() {
         sh "$upgrade/recipe" finish_upgrade "$@"
     fi
     rm -rf "$upgrade" "$PGDATA.new"
+    [ -e "$PGDATA.unused" ] || drop_upgrade_rules
+}
+
+drop_upgrade_rules() {
     if grep -qs '# upgrade$' "$PGDATA/pg_hba.conf"; then
         grep -v '# upgrade$' "$PGDATA/pg_hba.conf" >"$PGDATA/pg_hba.new"
         sync -f "$PGDATA"
@@ -55,10 +59,35 @@ continue_upgrade() {
     fi
 }
 
+# While the file $PGDATA.unused exists, the converted data has had no client, and the version that
+# the file names can return to its own files.
+undo_unused_upgrade() {
+    [ -e "$PGDATA.unused" ] || return 0
+    [ ! -e "$PGDATA" ] || [ "$(cat "$PGDATA.unused")" = "${PG_MAJOR:-$(postgres --version)}" ] || return 0
+    if [ -e "$PGDATA.replaced" ]; then
+        echo "The upgrade has ended before it admitted clients, so the previous data returns."
+        rm -rf "$PGDATA.new"
+        [ ! -e "$PGDATA" ] || mv -T "$PGDATA" "$PGDATA.new"
+        mv -T "$PGDATA.replaced" "$PGDATA"
+    fi
+    rm "$PGDATA.unused"
+    sync -f "$PGDATA"
+}
+
+admit_clients() {
+    [ -e "$PGDATA.unused" ] || return 0
+    until pg_isready --quiet --username postgres --dbname postgres; do sleep 0.2; done
+    rm "$PGDATA.unused" && sync -f "$PGDATA" && drop_upgrade_rules && kill -HUP $$
+}
+
 rm -f /dev/shm/has-login
-[ -e "$PGDATA" ] || [ ! -e "$PGDATA.replaced" ] || mv -T "$PGDATA.replaced" "$PGDATA" # see finish_upgrade
+undo_unused_upgrade
 continue_upgrade "$@"
 [ -e "$PGDATA/PG_VERSION" ] || initialize
+if [ -e "$PGDATA/has_superuser" ] || [ -e "$PGDATA/patroni.dynamic.json" ]; then
+    fail 'The data is of a database with "ha". Add that key, and run flotilla deploy --upgrade-database.'
+fi
 [ "$(cat "$PGDATA/PG_VERSION")" = "$(postgres --version | sed 's/^[^0-9]*\([0-9]*\).*/\1/')" ] ||
     fail "The data is of PostgreSQL $(cat "$PGDATA/PG_VERSION"). Put that version into the service file, and run flotilla deploy --upgrade-database."
+admit_clients || kill -INT $$ &
 exec postgres -h '*' "$@"

@@ -11,6 +11,7 @@
     POSTGRES_PASSWORD: secret:{{data}}-password
     PGDATA: /var/lib/postgresql/pgdata
     PGUSER: app
+    FLOTILLA_OWNS_VOLUME: '1'
   password: {variable: POSTGRES_PASSWORD, apply: flotilla-recipe postgres-password-1}
   provides:
     DATABASE_URL: &url postgresql://app${secret:{{data}}-password|login_suffix}:${secret:{{data}}-password|url}@${{{NAME}}_HOST}:${{{NAME}}_PORT}/app
