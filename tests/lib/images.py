@@ -161,7 +161,7 @@ def _tag(directory, tag, manifest):
     (directory / "oci-layout").write_text('{"imageLayoutVersion": "1.0.0"}')
 
 
-def write(directory, layers, tag="latest", architecture=ARCHITECTURE, compress=False, **config):
+def write(directory, layers, tag="latest", architecture=ARCHITECTURE, compress=False, created=None, **config):
     """Adds an image to the layout in `directory`, and replaces any image with that tag.
 
     A layer is a Layer or the bytes of an archive. `config` has the image's settings, such as Cmd, Env and User.
@@ -172,7 +172,7 @@ def write(directory, layers, tag="latest", architecture=ARCHITECTURE, compress=F
     archives = [layer if isinstance(layer, bytes) else layer.tar() for layer in layers]
     stored = [store("layer.v1.tar+gzip", gzip.compress(archive, 1, mtime=0)) if compress else store("layer.v1.tar", archive) for archive in archives]
     settings = store("config.v1+json", json.dumps({
-        "architecture": architecture, "os": "linux", "config": {"Env": [PATH], **config},
+        "architecture": architecture, "os": "linux", "config": {"Env": [PATH], **config}, **({"created": created} if created else {}),
         "history": [{"created": "2023-11-14T22:13:20Z"}] * len(archives),  # buildah needs an entry for each layer of a base image
         "rootfs": {"type": "layers", "diff_ids": [f"sha256:{hashlib.sha256(archive).hexdigest()}" for archive in archives]}}).encode())
     manifest = store("manifest.v1+json", json.dumps({"schemaVersion": 2, "mediaType": MEDIA + "manifest.v1+json", "config": settings, "layers": stored}).encode())

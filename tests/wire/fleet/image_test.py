@@ -41,14 +41,17 @@ HTPASSWD = "ann:$2b$04$CGee5AAcJF9W0AtaiJ0/.OajLg/vJLzQ0C/8so3equUfHzJEDAPri\n"
 
 
 @contextlib.contextmanager
-def cluster(size=1, disk=None, program=PROGRAM):
+def cluster(size=1, disk=None, program=PROGRAM, has_secret=False):
     """A cluster whose servers drop root. With `disk`, each data directory is a tmpfs of that size."""
-    fleet = Fleet(program, size)
+    fleet = Fleet(program, size, lambda _: {"secret_file": fleet.root / "secret"} if has_secret else {})
     fleet.start_at_once = False
     with fleet, contextlib.ExitStack() as mounts:
         fleet.root.chmod(0o755)
         (fleet.root / "tmp").mkdir()
         (fleet.root / "auth.json").write_text("{}")
+        if has_secret:
+            subprocess.run([program, "secret", "new", fleet.root / "secret"], check=True, capture_output=True)
+            os.chown(fleet.root / "secret", OWNER.pw_uid, OWNER.pw_gid)
         for node in fleet.nodes:
             node.directory.mkdir()
             if disk:
@@ -460,6 +463,46 @@ def an_image_that_the_cluster_has_costs_no_pull():
         check(statuses == [200, 404, 403], statuses)
 
 
+def status_mentions_a_newer_image_of_a_database():
+    def build(day):
+        """The shell only sleeps, whichever script of the recipe it gets."""
+        shell = Layer().file("/usr/bin/sh", "#!/usr/bin/busybox sh\nexec sleep 999\n", 0o755)
+        return images.write(fleet.root / "oci", [images.busybox(), shell], compress=True, created=f"2026-01-{day}T01:00:00.123456789+01:00")
+
+    def pull(*flags):
+        flotilla(fleet, "deploy", file, "--insecure-registry", address, *flags)
+
+    def commands():
+        requests, rows = server.requests, json.loads(flotilla(fleet, "status", "--json"))
+        check(server.requests == requests, "the registry was contacted")
+        return [entry["command"] for row in rows for entry in row.get("newer_images", [])]
+
+    with cluster(3, has_secret=True) as fleet, http.server.ThreadingHTTPServer(("127.0.0.1", 0), MeteredRegistry) as server:
+        server.image, server.limited, server.pulls, server.requests, server.passwords = build(20), (), 0, 0, 0
+        threading.Thread(target=server.serve_forever, daemon=True).start()
+        address, file = f"127.0.0.1:{server.server_port}", fleet.root / "flotilla.yaml"
+        quick = {"image": f"{address}/app:17", "container": {"user": "app"}, "rollout": {"healthy": "0s"}, "stop": {"grace": "1s"},
+                 "health": {"ready": {"run": None, "exec": ["true"]}}}
+        file.write_text(json.dumps({"edition": 2, "project": "shop", "environments": {"staging": {"services": {"db": {"ha": False}}}},
+                                    "services": {"db": {"database": "postgres:17", "ha": True, **quick, "proxy": {**quick, "scale": 1}}}}))
+        pull()
+        check(commands() == [], "a database is compared with itself")
+        server.image = build(10)  # the later release has the older image
+        pull("--env", "staging", "--pull", "always")
+        check(commands() == ["flotilla deploy --env staging --only db --pull always"], commands())
+        server.image = build(30)
+        pull(*commands()[0].split()[2:])
+        has(flotilla(fleet, "status"), "note on shop/db: ", f"db runs a newer image of {address}/app:17. To update, run flotilla deploy --only db --pull always")
+        pull(*commands()[0].split()[2:])
+        check(commands() == [], commands())
+        members = [fleet.any().api("GET", f"services/db-{letter}") for letter in "abc"]
+        check(all(member["release"]["image_id"] == server.image.blobs[0] for member in members), "a member has kept its image")
+        for earlier, later in zip(members, members[1:]):
+            ready = next(instance["since"] for instance in earlier["instances"] if instance["alive"])
+            check(ready <= later["release"]["made"], f"{later['name']} was replaced before {earlier['name']} was ready")
+        server.shutdown()
+
+
 def archives_and_builds_are_deployed():
     with cluster() as fleet:
         skopeo("copy", saying(fleet, "saved").reference, f"docker-archive:{fleet.root}/saved.tar:app:1")
@@ -533,6 +576,7 @@ CASES = [
     a_registry_is_used_with_the_users_login,
     a_short_name_in_a_dockerfile_means_docker_hub,
     an_image_that_the_cluster_has_costs_no_pull,
+    status_mentions_a_newer_image_of_a_database,
     archives_and_builds_are_deployed,
     containers_and_volumes_wait_for_a_new_spawner,
 ]

@@ -545,6 +545,9 @@ int cli_print_status(const struct cli_work *work, bool verbose)
     json_t *rows = ask_all(&work->client, first);
     json_t *problems = cli_fleet_try_get(&work->client, "/v1/flotilla/problems");
     cli_filter_problems(work, problems);
+    if (problems != NULL) {
+        (void)json_object_set_new(problems, "newer_images", cli_find_newer_images(work));
+    }
     int code = work->options.json ? print_json(work, first, rows, problems)
                                   : print_rows(work, first, rows, problems, verbose);
     if (code == CLIENT_OK && !work->options.json) {

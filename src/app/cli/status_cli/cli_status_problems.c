@@ -123,7 +123,8 @@ static enum err append_problem_list_text(const json_t *list, struct buf *to)
     JSON_IN_FOREACH (item, unchecked) {
         TRY(buf_printf(to, "not checked: %s\n", client_text(item, "text")));
     }
-    return append_notes(json_object_get(list, "notes"), to);
+    TRY(append_notes(json_object_get(list, "notes"), to));
+    return cli_add_newer_images(json_object_get(list, "newer_images"), to);
 }
 
 enum err cli_add_problems(const json_t *list, struct buf *to)

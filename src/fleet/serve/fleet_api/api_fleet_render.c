@@ -7,6 +7,7 @@
 #include "level/level.h"
 #include "lifecycle/lifecycle_worker.h"
 #include "load_report/load_report_usage.h"
+#include "manifest/manifest_database.h"
 #include "manifest/manifest_project.h"
 #include "manifest/manifest_show.h"
 #include "member/member.h"
@@ -197,7 +198,7 @@ static enum err add_instance_to_state_counts(void *context, const struct fleet_r
 
 /* ---- releases and runs ----------------------------------------------------------------------- */
 
-/* Writes the fields `image` and `image_id` if the release runs a container. */
+/* Writes the fields `image`, `image_digest` and `image_id` if the release runs a container. */
 static void render_release_image(struct json_out *out, struct bytes manifest, bool hides_id)
 {
     const struct shape_field *field = NULL;
@@ -206,6 +207,8 @@ static void render_release_image(struct json_out *out, struct bytes manifest, bo
         struct reader blobs = reader_of(value);
         if (field->at == offsetof(struct manifest, image)) {
             json_out_field_bytes(out, "image", value);
+        } else if (field->at == offsetof(struct manifest, image_digest)) {
+            json_out_field_bytes(out, "image_digest", value);
         } else if (field->at == offsetof(struct manifest, image_blobs) && !hides_id) {
             json_out_field_bytes(out, "image_id", read_blob(&blobs, value.len));
         }
@@ -387,6 +390,17 @@ static void render_published_ports(const struct render_context *s)
     json_out_array_end(s->page.out);
 }
 
+/* Writes the name that a database's server has in its service file. */
+static void render_database_name(const struct render_context *s)
+{
+    const struct manifest *manifest = &s->manifest;
+    const struct bytes group = manifest->place.replica_group;
+    if (bytes_has_prefix(manifest->backup.restore, BYTES_LITERAL(MANIFEST_RECIPE_COMMAND))) {
+        json_out_field_bytes(s->page.out, "database",
+                             group.len > 0 ? group : manifest_short_name(manifest));
+    }
+}
+
 static const char *workload_of(const struct manifest *manifest)
 {
     if (manifest->job.given) {
@@ -448,6 +462,7 @@ static enum err render_service_summary(struct render_context *s, const struct fl
     render_rollout_progress(s, &newest.release);
     render_published_ports(s);
     render_dependencies(s);
+    render_database_name(s);
     json_out_field_bytes(out, "schedule", s->manifest.job.schedule);
     json_out_field_bytes(out, "timezone", s->manifest.job.timezone);
     json_out_key(out, "release");
