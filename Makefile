@@ -14,7 +14,7 @@ TABLES ?= 1000000
 GB ?= 10
 MINUTES ?= 10
 SEED ?= 1
-ENABLE =
+HA =
 WITHOUT =
 ASAN =
 MUTANT_MINUTES ?= 2
@@ -74,7 +74,7 @@ Simulation and long tests:
   test-shop             Run every failure scenario of examples/shop, including the slow ones
 
 Chaos tests (real processes; most run for MINUTES=10):
-  soak                  Operate a project on three machines under faults (needs root); SEED=1, STEPS=3,7, ASAN=1
+  soak                  Operate a project on three machines under faults (needs root); SEED=1, STEPS=3,7, HA=1, ASAN=1
   chaos                 Inject faults, clock steps and address changes, and kill the leader KILLS=20 times
   chaos-gateway         Load the gateways while instances flap, nodes die and routes change
   chaos-registry        Renew 2,000 Eureka instances while nodes are partitioned and killed
@@ -241,7 +241,7 @@ soak: $(MESON_BUILD)
 	test -f $(SOAK_BUILD)/build.ninja || meson setup build-dev -Dprofile=dev
 	ninja -C $(SOAK_BUILD) flotilla tests/lib/wall_clock.so
 	python3 -B tests/soak/soak.py $(SOAK_BUILD)/flotilla $(SOAK_BUILD)/tests/lib/wall_clock.so --seed $(SEED) --minutes $(MINUTES) \
-		--steps '$(STEPS)' --enable '$(ENABLE)' --without '$(WITHOUT)'
+		--steps '$(STEPS)' --without '$(WITHOUT)' $(if $(HA),--ha)
 
 chaos-fleet: $(MESON_BUILD)
 	ninja -C build flotilla

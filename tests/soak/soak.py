@@ -16,7 +16,7 @@ import time
 import traceback
 from collections.abc import Callable, Iterator
 
-sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
+sys.path[:0] = [str(pathlib.Path(__file__).resolve().parents[1] / folder) for folder in ("lib", ".")]
 import crashes  # noqa: E402
 import production  # noqa: E402
 import released  # noqa: E402
@@ -28,6 +28,7 @@ import soak_schedule  # noqa: E402
 import soak_visitors  # noqa: E402
 import steps_backup  # noqa: E402
 import steps_cluster  # noqa: E402
+import steps_database  # noqa: E402
 import steps_project  # noqa: E402
 from machines import PROGRAM, run  # noqa: E402
 from rig import check  # noqa: E402
@@ -36,17 +37,18 @@ from soak_schedule import Step  # noqa: E402
 from soak_turn import Turn  # noqa: E402
 from soak_world import DISK_BYTES, World  # noqa: E402
 from steps_faults import FAULTS  # noqa: E402
-from waiting import WAITING  # noqa: E402
 from wall_clock import WallClock  # noqa: E402
 
 PROJECT_STEPS: dict[str, Callable[[Turn], None]] = {step.__name__: step for step in (
     steps_project.release, steps_project.broken_release, steps_project.roll_back, steps_project.roll_back_project, steps_project.scale,
-    steps_project.restart_database, steps_project.new_secret, steps_project.change_database_password, steps_project.rename_service,
-    steps_project.rename_database, steps_project.remove_service, steps_backup.restore, steps_backup.restore_to_time,
-    steps_backup.verify_backup, steps_project.upgrade_database)}
+    steps_database.restart_database, steps_project.new_secret, steps_database.change_database_password, steps_project.rename_service,
+    steps_database.rename_database, steps_project.remove_service, steps_backup.restore, steps_backup.restore_to_time,
+    steps_backup.verify_backup, steps_database.upgrade_database, steps_database.load_dump)}
 CLUSTER_STEPS: dict[str, Callable[[Turn], None]] = {step.__name__: step for step in (
     steps_backup.back_up, steps_backup.copy_to_staging, steps_backup.add_offsite_backups, steps_cluster.preview, steps_cluster.drain,
-    steps_cluster.upgrade, steps_cluster.rotate_cluster_secret, steps_cluster.replace_machine, steps_cluster.lose_machine, steps_cluster.weeks_pass)}
+    steps_cluster.upgrade, steps_cluster.rotate_cluster_secret, steps_cluster.replace_machine, steps_cluster.lose_machine, steps_cluster.weeks_pass,
+    steps_database.convert_database)}
+HA_STEPS = {"convert_database"}  # only a run with --ha has these
 UPGRADED_EVERY = 4  # with a seed that is a multiple of this, the latest release creates the cluster and deploys the shop
 SKIPPED = 77
 
@@ -61,21 +63,21 @@ def parse_arguments() -> argparse.Namespace:
     parser.add_argument("--seed", type=int, default=1)
     parser.add_argument("--minutes", type=float, default=10, help="start no round after this time")
     parser.add_argument("--steps", type=items, default=[], help="run only the seed's steps with these numbers, or the steps with these names")
-    parser.add_argument("--enable", type=items, default=[], help="turn on these rows of waiting.py")
+    parser.add_argument("--ha", action="store_true", help="give production's database the key ha")
     parser.add_argument("--without", type=items, default=[], help="give the seed the steps that it had before these steps were added")
     args = parser.parse_args()
     names = [*PROJECT_STEPS, *CLUSTER_STEPS, *FAULTS]
     if not (all(step.isdigit() for step in args.steps) or set(args.steps) <= set(names)):
         parser.error(f"--steps takes either numbers, or some of these names: {', '.join(names)}")
-    if not set(args.enable) <= set(WAITING):
-        parser.error(f"--enable takes some of these names: {', '.join(WAITING)}")
+    if not args.ha and HA_STEPS & set(args.steps):
+        parser.error(f"these steps need --ha: {', '.join(HA_STEPS)}")
     return args
 
 
 def choose_rounds(args: argparse.Namespace) -> Iterator[list[Step]]:
     if args.steps and not args.steps[0].isdigit():
         return soak_schedule.named_rounds(args.seed, args.steps)
-    names = [[name for name in table if (name not in WAITING or name in args.enable) and name not in args.without]
+    names = [[name for name in table if (args.ha or name not in HA_STEPS) and name not in args.without]
              for table in (PROJECT_STEPS, CLUSTER_STEPS, FAULTS)]
     rounds = soak_schedule.rounds(args.seed, *names)
     return soak_schedule.only_numbers(rounds, set(map(int, args.steps))) if args.steps else rounds
@@ -132,7 +134,7 @@ def check_after_round(world: World) -> None:
     world.log("the promises hold")
 
 
-def set_up(world: World, directory: pathlib.Path, needs_upgrade: bool) -> None:
+def set_up(world: World, directory: pathlib.Path, needs_upgrade: bool, has_ha: bool) -> None:
     def create(turn: Turn) -> None:
         with turn.changing(turn.environment):
             steps_project.create_environment(turn)
@@ -145,8 +147,11 @@ def set_up(world: World, directory: pathlib.Path, needs_upgrade: bool) -> None:
     steps_cluster.read_node_names(world)
     world.succeed("backups", "schedule", "--cron", f"0 {BACKUP_HOUR} * * *", "--keep", BACKUPS_KEPT)
     soak_project.generate(world, directory / "images")
+    if has_ha:
+        soak_project.write_ha_images(world, directory / "images")
     if not needs_upgrade:
         soak_project.modernize(world)
+        world.environments["production"].has_ha = has_ha
     in_each_environment(world, create)
     for slot in range(len(world.members)):
         for name, environment in world.environments.items():
@@ -158,6 +163,9 @@ def set_up(world: World, directory: pathlib.Path, needs_upgrade: bool) -> None:
                                      if "router_replaced" not in machine.log()])
         soak_project.modernize(world)
         in_each_environment(world, redeploy)
+        if has_ha:
+            with (turn := own_turn(world)).changing(turn.environment):
+                steps_database.convert(turn, has_ha=True)
     for slot in range(len(world.members)):
         world.spawn("port scan", functools.partial(soak_link.keep_scanning, world, slot))
     world.spawn("status", functools.partial(soak_promises.keep_checking_causes, world))
@@ -219,7 +227,7 @@ def report_failure(world: World, args: argparse.Namespace, started: list[Step]) 
     print(f"FAILED with seed {args.seed}. The logs are in {world.logs}. The steps were:")
     print("".join(f"  {step} ({step.environment}, machine {step.slot + 1}) {step.mishap}\n" for step in started), end="")
     replay = f"make soak SEED={args.seed} STEPS={','.join(args.steps or [str(step.number) for step in started])}"
-    options = (f"{name}={','.join(names)}" for name, names in (("ENABLE", args.enable), ("WITHOUT", args.without)) if names)
+    options = (f"{name}={value}" for name, value in (("HA", int(args.ha)), ("WITHOUT", ",".join(args.without))) if value)
     print("Replay them, or fewer of them, with:", replay, *options)
     print("The cause:", *f"{type(world.failures[0]).__name__}: {world.failures[0]}".split())
 
@@ -241,7 +249,7 @@ def main(args: argparse.Namespace, directory: pathlib.Path) -> int:
         def run_all() -> None:
             needs_upgrade = first_program != PROGRAM
             capture = None if needs_upgrade else soak_link.Capture(world)  # the release is known to leak
-            set_up(world, directory, needs_upgrade)
+            set_up(world, directory, needs_upgrade, args.ha)
             soak(world, args, started, capture or soak_link.Capture(world))
             world.has_ended.set()
 
@@ -257,7 +265,7 @@ def main(args: argparse.Namespace, directory: pathlib.Path) -> int:
 
 if __name__ == "__main__":
     arguments = parse_arguments()
-    if reason := production.missing_requirement():
+    if reason := production.missing_requirement() or (arguments.ha and soak_project.missing_ha_requirement()):
         print(f"The soak test {reason}.")
         sys.exit(SKIPPED)
     with tempfile.TemporaryDirectory(prefix="flotilla-soak-") as scratch:

@@ -5,8 +5,11 @@ The machines have no internet, so uv is a stand-in that copies Debian's psycopg2
 
 import pathlib
 import re
+import shutil
 
 import database_images
+import images
+from chaos.postgres_ha import write_spilo
 from production import DOMAIN
 from rig import check
 from soak_world import Environment, World
@@ -61,7 +64,7 @@ environments:
 """
 
 
-def generate(world: World, images: pathlib.Path) -> None:
+def generate(world: World, directory: pathlib.Path) -> None:
     """Creates the repository from which the checkouts are copied."""
     operator = world.site.operator
     operator.write("/usr/local/bin/uv", UV, 0o755)
@@ -69,11 +72,22 @@ def generate(world: World, images: pathlib.Path) -> None:
     world.succeed("init", "--host", DOMAIN, directory="shop")
     world.succeed("add", "postgres", directory="shop")
     text = operator.run("cat", "shop/flotilla.yaml")
-    world.database_images = [database_images.write(images, "postgres", version).reference for version in ("", "99")]
+    world.database_images = [database_images.write(directory, "postgres", version).reference for version in ("", "99")]
     for old, new in EDITS.items():
         check(old in text, f"the generated service file lacks {old!r}")
         text = text.replace(old, new)
     world.service_file = text + ADDITIONS
+
+
+def missing_ha_requirement() -> str | None:
+    return None if shutil.which("patroni") and shutil.which("haproxy") else "needs the packages patroni, python3-consul and haproxy for --ha"
+
+
+def write_ha_images(world: World, directory: pathlib.Path) -> None:
+    member = write_spilo(directory)
+    proxy = images.write(directory, [images.busybox(), images.Layer().copy("/usr/sbin/haproxy")], tag="haproxy",
+                         Env=[f"{images.PATH}:/usr/sbin"], User="app").reference
+    world.ha_keys = [f"database: postgres:{database_images.postgres_home().name}\n    ha: true\n    image: {member}\n    proxy: {{image: '{proxy}'}}"] * 2
 
 
 def modernize(world: World) -> None:
@@ -95,6 +109,7 @@ def write_checkout(world: World, environment: Environment, version: str | None =
     former = "\n    renamed_from: db" if database != "db" else ""
     image = world.database_images[environment.database_image]
     text = text.replace("image: postgres:17", f"image: {image}")
-    text = text.replace("database: postgres:17", f"database: postgres:17\n    image: {image}{former}")
+    keys = world.ha_keys[environment.database_image] if environment.has_ha else f"database: postgres:17\n    image: {image}"
+    text = text.replace("database: postgres:17", keys + former)
     (directory / "flotilla.yaml").write_text(text.replace("needs: [db", f"needs: [{database}").replace("${DB_", f"${{{database.upper()}_"))
     (directory / "version").write_text(version or environment.version)

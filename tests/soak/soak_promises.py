@@ -17,6 +17,7 @@ from soak_world import COMMAND_LIMIT_S, MARKER, NETWORK_ERRORS, Environment, Wor
 
 NAMING_S = 35  # the longest delay of a problem that names a fault is 20 s
 CLEARING_S = 330  # some problems stay listed for five minutes after their cause
+CHECKPOINTER = re.compile(r"postgres: (\S+: )?checkpointer")  # Patroni adds the name of its cluster
 # Becomes ready on every node, but only if the instance cannot read the node's secret.
 PROBE = {"name": "probe", "run": "test ! -r /etc/flotilla/secret && exec sleep infinity", "listen": "none", "scale": 3, "place": {"per_node": 1},
          "rollout": {"steps": "none", "healthy": "1s", "batch": "100%", "watch": "off", "deadline": "2m"}}
@@ -51,7 +52,7 @@ def keep_checking_databases(world: World) -> None:
     while True:
         world.sleep(4)
         for machine in world.members:
-            servers = [process.pid for process in machine.processes() if process.command.startswith("postgres: checkpointer")]
+            servers = [process.pid for process in machine.processes() if CHECKPOINTER.match(process.command)]
             with contextlib.suppress(FileNotFoundError, ProcessLookupError):  # a server has just ended
                 directories = {os.stat(f"/proc/{pid}/cwd").st_ino for pid in servers}
                 require(1, len(directories) == len(servers), f"two PostgreSQL servers run on one volume of {machine}")
@@ -61,7 +62,7 @@ def fingerprint(world: World, environment: Environment) -> dict[str, object]:
     """Returns what only a command changes. A restore changes the directory of a volume."""
     found: dict[str, object] = {}
     for name, one in world.services(environment).items():
-        if name in environment.names.values():
+        if name in environment.service_names():
             found.update({f"release of {name}": one["release"]["number"], f"service {name}": (one["state"] == "stopped", one["pinned"] and one["count"])})
     if latest := world.project(environment).get("latest"):
         found["deployment"] = latest["number"]
@@ -116,11 +117,22 @@ def wait_for_nodes(world: World) -> None:
     world.eventually(5, complaint)
 
 
+def missing_standbys(world: World, environment: Environment) -> list[str]:
+    """A group that only works would not survive the next fault."""
+    result = world.flotilla("exec", *environment.flags, environment.database_members()[0], "--", "patronictl", "list", "--format", "json",
+                            directory=environment.directory)
+    members = json.loads(result.output.splitlines()[-1]) if result.code == 0 and result.output else []
+    roles = sorted(member["Role"] for member in members if member["State"] in ("running", "streaming"))
+    return [] if roles == ["Leader", "Sync Standby", "Sync Standby"] else [f"the primary does not have two standbys: {result}"]
+
+
 def wait_for_services(world: World, environment: Environment) -> None:
     def complaint() -> list[str]:
         services = world.services(environment)
-        states = {name: services.get(name, {}).get("state") for name in environment.names.values()}
+        states = {name: services.get(name, {}).get("state") for name in environment.service_names()}
         failing = [f"{environment.project}/{name} is {state}" for name, state in states.items() if state not in ("running", "idle")]
+        if environment.has_ha and not failing:
+            failing = missing_standbys(world, environment)
         if not failing:
             soak_visitors.visit_all_pages(world, environment)
         return failing

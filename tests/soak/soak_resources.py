@@ -20,7 +20,7 @@ INVENTORY = r"""ip -brief link show type veth | grep -v ^eth
 find /sys/fs/cgroup -type d -path '*flotilla.services*/*'
 find /var/lib/flotilla-services -mindepth 3 -maxdepth 3 -path '/var/lib/flotilla-services/volumes/*'
 find /var/lib/flotilla /var/lib/flotilla-services /run -maxdepth 4 -regextype egrep \
-    -regex '.*[/.-](shop|worker|prices|uploads|report|db|probe)[0-9]*-[0-9]+([.-][^/]*)?'
+    -regex '.*[/.-](shop|worker|prices|uploads|report|db|probe)[0-9]*(-[abc])?-[0-9]+([.-][^/]*)?'
 find /var/tmp -mindepth 1 -maxdepth 1
 grep /var/lib/flotilla /proc/1/mounts
 """
@@ -54,7 +54,7 @@ def check_bounded(world: World) -> None:
     """Relies on there being no step in progress."""
     def complaint() -> list[str]:
         services = world.api("/v1/fleet/services?instances")["services"]
-        expected = {(environment.project, name) for environment in world.environments.values() for name in environment.names.values()}
+        expected = {(environment.project, name) for environment in world.environments.values() for name in environment.service_names()}
         found = [f"the service {one['name']} exists" for one in services if (one.get("project"), one.get("short_name")) not in expected]
         instances = {one["id"] for service in services for one in service["instances"] if one["alive"]}
         return found + [text for machine in world.members for text in excess_of_machine(machine, instances)]

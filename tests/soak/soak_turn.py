@@ -38,9 +38,7 @@ class Turn:
         """Runs a command in the environment's checkout, with the step's mishap."""
         world, directory = self.world, self.environment.directory
         if self.step.mishap == "killed":
-            kill = 0.05 * 300 ** self.chance.random(), self.chance.choice((signal.SIGKILL, signal.SIGINT))
-            with world.disturbed(Disturbance(f"{args[0]} gets {kill[1].name} after {kill[0]:.2f} s", is_fault=False)):
-                result = world.flotilla(*args, directory=directory, given=given, kill=kill)
+            result = self.run_and_kill(*args, given=given)
             if succeeded(result) and accept(result):
                 return result
             after_kill()
@@ -54,6 +52,11 @@ class Turn:
             if accept(results[-1]):
                 return results[-1]
         return self.repeat(*args, given=given, accept=accept, promise=promise)
+
+    def run_and_kill(self, *args: object, given: str = "") -> Result:
+        kill = 0.05 * 300 ** self.chance.random(), self.chance.choice((signal.SIGKILL, signal.SIGINT))
+        with self.world.disturbed(Disturbance(f"{args[0]} gets {kill[1].name} after {kill[0]:.2f} s", is_fault=False)):
+            return self.world.flotilla(*args, directory=self.environment.directory, given=given, kill=kill)
 
     def repeat(self, *args: object, given: str = "", accept: Callable[[Result], bool] = succeeded, promise: int = 5) -> Result:
         """Runs a command until its result is accepted. Each repetition is printed, and needs a disturbance as its reason."""
@@ -87,7 +90,7 @@ class Turn:
     @contextlib.contextmanager
     def outage(self, text: str, *environments: Environment) -> Iterator[None]:
         """Marks a period in which the step makes visitors fail on purpose."""
-        self.disturbances.append(Disturbance(text, is_fault=False))
+        self.disturbances.append(Disturbance(text, is_fault=False, is_outage=True))
         for environment in environments:
             environment.has_outage = True
         with self.world.disturbed(self.disturbances[-1]):

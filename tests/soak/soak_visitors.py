@@ -8,7 +8,7 @@ import time
 import uuid
 
 from production import Machine
-from soak_world import MARKER, NETWORK_ERRORS, Environment, World, require
+from soak_world import MARKER, NETWORK_ERRORS, Environment, FailedRequest, World, require
 
 PAGES = ("row", "message", "upload", "price")
 TIMEOUT_S = 8
@@ -67,6 +67,7 @@ def keep_visiting(world: World, environment: Environment, slot: int) -> None:
         except NETWORK_ERRORS as error:
             world.counts["requests failed"] += 1
             world.log(f"at {machine}: {error!r}", "")
+            environment.failed_requests.append(FailedRequest(time.monotonic(), f"at {machine}: {error!r}"))
             if not environment.has_outage:
                 world.last_visitor_failure = time.monotonic()
             world.sleep(PAUSE_S)

@@ -33,6 +33,7 @@ PROMISES = {
     5: "After the faults end, pages, jobs and a new deployment work again without an operator",
     6: "While visitors fail, status names the injected cause. When all is well, it names nothing",
     7: "What was removed leaves nothing behind, and no resource grows without bound",
+    8: "A database gets a new password without a failed request, and then rejects the old one",
 }
 
 
@@ -53,6 +54,7 @@ class Disturbance:
     text: str
     is_fault: bool
     is_named_by: Callable[[Any], bool] | None = None  # accepts the problems that name this fault
+    is_outage: bool = False  # a step makes visitors fail on purpose
     start: float = dataclasses.field(default_factory=time.monotonic)
     end: float = math.inf
 
@@ -65,6 +67,12 @@ class Result:
 
     def __str__(self) -> str:
         return f"exit code {self.code}: {self.output[-1500:]}{self.errors[-1500:]}"
+
+
+@dataclasses.dataclass(frozen=True)
+class FailedRequest:
+    time: float
+    text: str
 
 
 class Environment:
@@ -81,10 +89,19 @@ class Environment:
         self.names = {name: name for name in ("shop", "shop-worker", "prices", "uploads", "report", "db")}  # from the original names
         self.version = "1"
         self.database_image = 0  # an index in World.database_images
+        self.has_ha = False
         self.payment_key = ""
+        self.failed_requests: list[FailedRequest] = []
         self.has_outage = False  # a step makes visitors fail on purpose
         self.was_deploying = False  # when the fingerprint was taken, the cluster could still roll a deployment back
         self.fingerprint: dict[str, object] = {}  # as the environment's last step has left it
+
+    def database_members(self) -> list[str]:
+        """Returns the services that `ha` adds beside the database's own name, which is then the proxy."""
+        return [f"{self.names['db']}-{letter}" for letter in "abc" if self.has_ha]
+
+    def service_names(self) -> list[str]:
+        return [*self.names.values(), *self.database_members()]
 
 
 class World:
@@ -98,6 +115,7 @@ class World:
         self.environments = {name: Environment(name) for name in ENVIRONMENTS}
         self.service_file = ""  # with the official image of the database
         self.database_images: list[str] = []  # of two major versions
+        self.ha_keys: list[str] = []  # the lines of a database with `ha`, for the same two versions
         self.has_edition = False  # the latest release writes a file without it
         self.disturbances: list[Disturbance] = []
         self.backups: set[Backup] = set()  # every complete backup that was ever listed

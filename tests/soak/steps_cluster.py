@@ -81,6 +81,8 @@ def swap_machine(turn: Turn) -> None:
     run_nightly_backup(world, new)
     for environment in world.environments.values():
         world.site.point_domain(environment.host, *world.members)
+        if environment.has_ha:  # a lost member gets a new volume, which belongs to this step
+            soak_promises.wait_for_services(world, environment)
     world.last_backup_start = 0  # the old machine's copies are lost
 
 
@@ -99,7 +101,10 @@ def lose_machine(turn: Turn) -> None:
         steps_backup.back_up(turn)
         machine, node = world.members[turn.step.slot], world.node_names[world.members[turn.step.slot]]
         lost = [one["name"] for one in world.api("/v1/fleet/volumes")["volumes"] if one["node"] == node]
-        if any(name.endswith("-db-data") for name in lost):
+        # A database with `ha` needs no restore, and may lose nothing.
+        restored = [(environment, service) for environment in environments for service, volume in steps_backup.VOLUMES.items()
+                    if f"{environment.project}-{volume}" in lost and not (service == "db" and environment.has_ha)]
+        if any(service == "db" for _, service in restored):
             world.sleep(LOSS_LIMIT_S + 10)  # the backup alone must not be enough
         with world.slot_locks[turn.step.slot], turn.outage(f"{machine} is lost with {lost}", *environments):
             kept_until = {"db": world.now() - LOSS_LIMIT_S, "uploads": 0}
@@ -107,10 +112,8 @@ def lose_machine(turn: Turn) -> None:
             world.eventually(6, lambda: f"{node} is unreachable" not in str(soak_promises.listed_problems(world)) and f"{node} is not named")
             if lost:
                 turn.run("backups", "restore", "--lost", "--old-machine-is-off", accept=succeeded_or_says("no volume"), promise=2)
-            for environment in environments:
-                for service, volume in steps_backup.VOLUMES.items():
-                    if f"{environment.project}-{volume}" in lost:
-                        steps_backup.allow_loss(turn, environment, service, max(world.last_backup_start, kept_until[service]))
+            for environment, service in restored:
+                steps_backup.allow_loss(turn, environment, service, max(world.last_backup_start, kept_until[service]))
             swap_machine(turn)
 
 

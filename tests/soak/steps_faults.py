@@ -30,6 +30,7 @@ TUNNEL_DOWN = ("tunnel_blocked", "tunnel_failed")
 OWN_PROCESSES = ("server", "flotilla-spawne", "flotilla-spare", "flotilla-router", "flotilla-filter", "flotilla-monito", "flotilla-shim",
                  "flotilla-keeper", "wireguard-go")
 APPLICATIONS = ("python3", "postgres")
+HA_APPLICATIONS = ("patroni", "haproxy")
 
 
 def victim(turn: Turn) -> Machine:
@@ -97,6 +98,14 @@ def kill(kinds: tuple[str, ...], turn: Turn) -> None:
         turn.world.sleep(1)
 
 
+def applications(turn: Turn) -> tuple[str, ...]:
+    return APPLICATIONS + (HA_APPLICATIONS if turn.world.ha_keys else ())
+
+
+def kill_application(turn: Turn) -> None:
+    kill(applications(turn), turn)
+
+
 def serving_processes(turn: Turn) -> dict[str, int]:
     node = turn.world.node_names[victim(turn)]
     return {f"{one['id']} of {service['release']['made']}": one["pid"] for service in turn.world.api("/v1/fleet/services?instances&stale")["services"]
@@ -119,9 +128,9 @@ def stop_own(kinds: tuple[str, ...], turn: Turn) -> None:
 
 def stop_application(turn: Turn) -> None:
     """Flotilla must replace a stopped service. It never restarts a database or a task for that reason, so the test lets those continue."""
-    with signalled(turn, APPLICATIONS, signal.SIGSTOP) as (process, pidfd, disturbance):
+    with signalled(turn, applications(turn), signal.SIGSTOP) as (process, pidfd, disturbance):
         disturbance.is_named_by = lambda problem: problem["kind"] == "service"
-        if process.name == "python3" and "shop_tasks.py" not in process.command:
+        if process.name == "python3" and "shop_" in process.command and "shop_tasks.py" not in process.command:
             require(5, has_ended(pidfd, HUNG_INSTANCE_S), f"{disturbance.text}, and is not replaced")
         elif not has_ended(pidfd, turn.chance.choice(DURATIONS_S)):
             signal.pidfd_send_signal(pidfd, signal.SIGCONT)
@@ -212,7 +221,7 @@ def reload_firewall(turn: Turn) -> None:
 FAULTS: dict[str, Callable[[Turn], None]] = {
     "kill_server": functools.partial(kill, ("server",)),
     "kill_own_process": functools.partial(kill, OWN_PROCESSES[1:]),
-    "kill_application": functools.partial(kill, APPLICATIONS),
+    "kill_application": kill_application,
     "stop_server": functools.partial(stop_own, ("server",)),
     "stop_own_process": functools.partial(stop_own, OWN_PROCESSES[1:]),
     "reboot": functools.partial(turn_off, "shuts down", Machine.shut_down),

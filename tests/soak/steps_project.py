@@ -69,7 +69,7 @@ def remove_environment(turn: Turn) -> None:
 
     if turn.environment.name == "production":
         turn.run("remove", "--project", turn.environment.project)
-        for volume in ("db-data", "uploads"):
+        for volume in ("db-data", "uploads", *(f"{member}-data" for member in turn.environment.database_members()[1:])):
             turn.run("volume", "rm", f"{turn.environment.project}-{volume}", "--purge")
         turn.run("queue", "rm", stream, accept=succeeded_or_says("not found"))
     else:
@@ -137,30 +137,11 @@ def scale(turn: Turn) -> None:
     world.eventually(5, lambda: (ready := world.services(environment)[name]["ready"]) != count and f"{name} has {ready} of {count} instances")
 
 
-def restart_database(turn: Turn) -> None:
-    """The clients then write to connections whose other end is gone."""
-    with turn.outage(f"the database of {turn.environment.name} restarts", turn.environment):
-        turn.run("restart", *turn.environment.flags, turn.environment.names["db"])
-
-
-def upgrade_database(turn: Turn) -> None:
-    """Moves to the other of two images that claim different major versions. No acknowledged row may be lost."""
-    turn.environment.database_image ^= 1
-    with turn.outage(f"the database of {turn.environment.name} gets another major version", turn.environment):
-        deploy(turn, "--upgrade-database")
-        end_monitoring(turn)
-
-
 def new_secret(turn: Turn) -> None:
     environment = turn.environment
     environment.payment_key = f"{environment.name}.key{turn.step.number}"
     turn.run("secret", "set", *environment.flags, "payment-key", given=f"{MARKER}.{environment.payment_key}")
     wait_until_served(turn, "key", environment.payment_key)
-
-
-def change_database_password(turn: Turn) -> None:
-    turn.run("secret", "set", *turn.environment.flags, "db-password", given=f"{MARKER}@/{turn.step.number}")
-    release(turn)
 
 
 def rename_service(turn: Turn) -> None:
@@ -172,21 +153,10 @@ def rename_service(turn: Turn) -> None:
         end_monitoring(turn)
 
 
-def rename_database(turn: Turn) -> None:
-    world, environment = turn.world, turn.environment
-    environment.names["db"] = f"db{turn.step.number}"
-    with turn.outage(f"the database of {environment.name} gets a new name", environment):
-        if turn.chance.random() < 0.5:  # the team forgets the flag at first
-            write_checkout(world, environment)
-            world.flotilla("deploy", *environment.flags, directory=environment.directory)
-        deploy(turn, "--remove-orphans")
-        end_monitoring(turn)
-
-
 def remove_service(turn: Turn) -> None:
     """Removes a service by mistake, and deploys it again. Its volume must keep its data."""
     environment = turn.environment
-    name = environment.names[turn.chance.choice(("shop-worker", "prices", "uploads", "report", "db"))]
+    name = turn.chance.choice([*(environment.names[name] for name in ("shop-worker", "prices", "uploads", "report", "db")), *environment.database_members()])
     with turn.outage(f"{name} of {environment.name} is removed", environment):
         turn.run("remove", *environment.flags, name, accept=succeeded_or_says("no such service"))
         require(7, name not in turn.world.services(environment), f"{name} is still listed")
