@@ -4,6 +4,7 @@
  * and the old machine leaves the contexts last, so an interrupted run can be repeated. */
 #include "cluster_up/up_priv.h"
 
+#include "fleet_cli/cli_volume.h"
 #include "join/join.h"
 #include "json_in/json_in.h"
 #include "loop/loop.h"
@@ -88,13 +89,24 @@ static int check_data_groups(struct up *up, const struct up_removal *removal)
                    ids, name_of(removal));
 }
 
+/* The member of a replica group copies the data from another member once its node is removed. */
+static bool is_lost_replica(const json_t *volume, const json_t *volumes)
+{
+    bool has_source = false;
+    JSON_IN_FOREACH (other, volumes) {
+        has_source |= cli_volume_are_replicas(volume, other) && up_has(other, "state", "ready");
+    }
+    return has_source && up_has(volume, "state", "node_unreachable");
+}
+
 static const char *volumes_on_member(struct up *up, const struct up_removal *removal,
                                      const json_t *volumes)
 {
     const char *names = "";
     JSON_IN_FOREACH (volume, volumes) {
         if (client_number(volume, "node_id") == client_number(removal->member, "id") &&
-            !json_is_false(json_object_get(volume, "has_data"))) {
+            !json_is_false(json_object_get(volume, "has_data")) &&
+            !is_lost_replica(volume, volumes)) {
             names = up_list_add(up, names, client_text(volume, "name"));
         }
     }
