@@ -9,7 +9,7 @@ import shutil
 
 import database_images
 import images
-from chaos.postgres_ha import write_spilo
+from chaos.postgres_ha import OTHER_POSTGRES, other_version, write_spilo
 from production import DOMAIN
 from rig import check
 from soak_world import Environment, World
@@ -87,7 +87,8 @@ def write_ha_images(world: World, directory: pathlib.Path) -> None:
     member = write_spilo(directory)
     proxy = images.write(directory, [images.busybox(), images.Layer().copy("/usr/sbin/haproxy")], tag="haproxy",
                          Env=[f"{images.PATH}:/usr/sbin"], User="app").reference
-    world.ha_keys = [f"database: postgres:{database_images.postgres_home().name}\n    ha: true\n    image: {member}\n    proxy: {{image: '{proxy}'}}"] * 2
+    versions = [database_images.postgres_home().name, *([other_version()] if OTHER_POSTGRES else [])]
+    world.ha_keys = [f"database: postgres:{version}\n    ha: true\n    image: {member}\n    proxy: {{image: '{proxy}'}}" for version in versions]
 
 
 def modernize(world: World) -> None:

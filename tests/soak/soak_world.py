@@ -115,7 +115,7 @@ class World:
         self.environments = {name: Environment(name) for name in ENVIRONMENTS}
         self.service_file = ""  # with the official image of the database
         self.database_images: list[str] = []  # of two major versions
-        self.ha_keys: list[str] = []  # the lines of a database with `ha`, for the same two versions
+        self.ha_keys: list[str] = []  # the lines of a database with `ha`, for each installed major version
         self.has_edition = False  # the latest release writes a file without it
         self.disturbances: list[Disturbance] = []
         self.backups: set[Backup] = set()  # every complete backup that was ever listed

@@ -23,7 +23,11 @@ def restart_database(turn: Turn) -> None:
 
 
 def upgrade_database(turn: Turn) -> None:
-    """Moves to the other of two images that claim different major versions. No acknowledged row may be lost."""
+    """Moves to the other of two major versions, which the images of a single server only claim. No acknowledged row may be lost."""
+    if turn.environment.has_ha and len(turn.world.ha_keys) < 2:
+        turn.world.log("is skipped, because OTHER_POSTGRES names no second version")
+        turn.world.counts["steps skipped"] += 1
+        return
     turn.environment.database_image ^= 1
     with turn.outage(f"the database of {turn.environment.name} gets another major version", turn.environment):
         deploy(turn, "--upgrade-database")
