@@ -677,6 +677,7 @@ check-postgres-ha: $(MESON_BUILD)
 	ninja -C build flotilla
 	python3 tests/chaos/postgres_ha.py build/flotilla $(STEPS)
 	$(if $(STEPS),,python3 tests/chaos/postgres_ha.py build/flotilla modernize quorum_loss password)
+	$(if $(STEPS),,python3 tests/chaos/postgres_ha_archive.py build/flotilla)
 
 check-arm64: $(MESON_BUILD)
 	ninja -C build flotilla

@@ -42,7 +42,8 @@ int offsite_remove_loader(struct offsite_command_context *o, const char *name);
 bool offsite_is_replay(const json_t *part);
 /* Changes `file`, so that the loader leaves its volume empty for such a part. */
 void offsite_disable_server(struct offsite_loader *loader);
-/* Unpacks the part's base backup in the loader, and replays its log. */
+/* Unpacks the part's base backup in the loader, and replays its log. If the loader has a server,
+ * that server then loads a dump of the result. */
 int offsite_replay(struct offsite_command_context *o, const struct offsite_loader *loader,
                    const char *label, const json_t *part);
 /* Writes all streams of the part to `to`. */

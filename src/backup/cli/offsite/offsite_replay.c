@@ -25,6 +25,7 @@ void offsite_disable_server(struct offsite_loader *loader)
 {
     json_t *container = json_member_get_or_add(loader->file, "container", json_object);
     (void)json_object_del(container, "args");
+    (void)json_object_del(loader->file, "run");
     (void)json_object_set_new(container, "entrypoint",
                               json_pack("[s,s,s]", "sh", "-c", "trap exit INT; sleep 999d & wait"));
     (void)json_object_set_new(loader->file, "health", json_pack("{s:{s:s}}", "ready", "run", ":"));
@@ -74,17 +75,31 @@ int offsite_fetch_replay(struct offsite_command_context *o, const char *label, c
     return write_streams(o, label, json_object_get(part, "pieces"), to);
 }
 
+static struct offsite_child_process_spec operation_spec(struct offsite_command_context *o,
+                                                        const struct offsite_loader *loader,
+                                                        const char *operation)
+{
+    return offsite_service_command_spec(
+        o, loader->name,
+        offsite_sprintf(o, MANIFEST_ARCHIVE_RECIPE "%s%s",
+                        loader->has_no_server ? "" : "beside_server ", operation),
+        OFFSITE_NO_STAGES);
+}
+
+static int make_pipe(const struct offsite_command_context *o, int ends[2])
+{
+    return pipe2(ends, O_CLOEXEC) == 0
+               ? CLIENT_OK
+               : client_fail(o->client, CLIENT_FAILED, "cannot create a pipe: %s",
+                             strerrordesc_np(errno));
+}
+
 static int pipe_to_operation(struct offsite_command_context *o, const struct offsite_loader *loader,
                              const char *label, const json_t *streams, const char *operation)
 {
-    struct offsite_child_process_spec consumer = offsite_service_command_spec(
-        o, loader->name, offsite_sprintf(o, MANIFEST_ARCHIVE_RECIPE "%s", operation),
-        OFFSITE_NO_STAGES);
+    struct offsite_child_process_spec consumer = operation_spec(o, loader, operation);
     int ends[2];
-    if (pipe2(ends, O_CLOEXEC) != 0) {
-        return client_fail(o->client, CLIENT_FAILED, "cannot create a pipe: %s",
-                           strerrordesc_np(errno));
-    }
+    CLIENT_TRY(make_pipe(o, ends));
     consumer.input = ends[0];
     consumer.activity = offsite_sprintf(o, "recovering %s", label);
     const pid_t pid = offsite_spawn_child(o, &consumer);
@@ -94,13 +109,34 @@ static int pipe_to_operation(struct offsite_command_context *o, const struct off
     return offsite_wait_with_progress(o, &consumer, pid) == CLIENT_OK ? code : CLIENT_FAILED;
 }
 
+static int load_replayed_data(struct offsite_command_context *o,
+                              const struct offsite_loader *loader, const char *label)
+{
+    const json_t *backup = json_object_get(json_object_get(loader->release, "file"), "backup");
+    struct offsite_child_process_spec dump = operation_spec(o, loader, "dump_replayed");
+    struct offsite_child_process_spec restore = offsite_service_command_spec(
+        o, loader->name, client_text(backup, "restore"), OFFSITE_INNER_STAGES);
+    int ends[2];
+    CLIENT_TRY(make_pipe(o, ends));
+    dump.output = ends[1];
+    restore.input = ends[0];
+    restore.activity = offsite_sprintf(o, "loading the recovered data of %s", label);
+    const pid_t dumper = offsite_spawn_child(o, &dump);
+    (void)close(ends[1]);
+    const pid_t restorer = offsite_spawn_child(o, &restore);
+    (void)close(ends[0]);
+    const int code = offsite_wait_with_progress(o, &restore, restorer);
+    return offsite_wait_for_child(dumper) == CLIENT_OK ? code : CLIENT_FAILED;
+}
+
 int offsite_replay(struct offsite_command_context *o, const struct offsite_loader *loader,
                    const char *label, const json_t *part)
 {
     const char *replay = offsite_sprintf(o, "replay %s", client_text(part, "replay"));
     return pipe_to_operation(o, loader, label, list_base(o, part), "unpack_base") == CLIENT_OK &&
                    pipe_to_operation(o, loader, label, json_object_get(part, "pieces"), replay) ==
-                       CLIENT_OK
+                       CLIENT_OK &&
+                   (loader->has_no_server || load_replayed_data(o, loader, label) == CLIENT_OK)
                ? CLIENT_OK
                : client_fail(o->client, CLIENT_FAILED, "the replay of the archive in %s has failed",
                              loader->service);

@@ -15,6 +15,7 @@
 #include "process/process.h"
 #include "tunnel_client/tunnel_client.h"
 #include "volume/volume.h"
+#include "wal_chain/wal_chain.h"
 
 #define WAIT_REPORT_EVERY CLK_S(15)
 
@@ -247,14 +248,18 @@ static int prepare_staged_loader(struct offsite_command_context *o, json_t *targ
     if (offsite_is_replay(part)) {
         const json_t *file = json_object_get(ret_loader->release, "file");
         if (!cli_fleet_field_is(json_object_get(file, "backup"), "dump",
-                                MANIFEST_POSTGRES_RECIPE "dump") ||
-            cli_fleet_field_is_truthy(json_object_get(file, "place"), "replica_group")) {
+                                MANIFEST_POSTGRES_RECIPE "dump")) {
             return client_fail(o->client, CLIENT_FAILED,
                                "%s cannot replay the archive: that requires \"database: "
-                               "postgres:VERSION\" without \"ha\"",
+                               "postgres:VERSION\"",
                                service);
         }
-        offsite_disable_server(ret_loader);
+        /* Other members would take the replayed files for an older state of their own data, and
+         * the files of a member have Patroni's settings. A dump has neither. */
+        if (!cli_fleet_field_is_truthy(json_object_get(file, "place"), "replica_group") &&
+            strstr(client_text(part, "chain"), WAL_CHAIN_OF_GROUP) == NULL) {
+            offsite_disable_server(ret_loader);
+        }
     }
     json_t *staged = json_array();
     JSON_IN_FOREACH (entry, json_object_get(ret_loader->file, "volumes")) {

@@ -63,9 +63,19 @@ static int choose_parts_for_time(struct restore_plan *plan, json_t *names)
     return json_object_size(names) > 0
                ? CLIENT_OK
                : client_next(client_fail(plan->o->client, CLIENT_FAILED,
-                                         "--at requires \"database: postgres:VERSION\" without "
-                                         "\"ha\""),
+                                         "--at requires \"database: postgres:VERSION\""),
                              "select a backup from flotilla backups list with --backup");
+}
+
+/* A replica group has its newest commits as long as one member is left. */
+static bool is_database_lost(const struct restore_plan *plan, const json_t *volume)
+{
+    JSON_IN_FOREACH (replica, json_object_get(plan->volumes, "volumes")) {
+        if (cli_volume_are_replicas(volume, replica) && !restore_is_lost(replica)) {
+            return false;
+        }
+    }
+    return restore_is_lost(volume);
 }
 
 /* An archive that cannot be read must not make a much older dump pass for the newest data. The
@@ -78,7 +88,8 @@ static int choose_last_commits(struct restore_plan *plan, const json_t *volume)
     const clk_ms dumped_ms =
         max_u64(cli_fleet_time_field(backup, "time"), cli_fleet_time_field(volume, "made"));
     json_t *part = NULL;
-    if (!restore_is_lost(volume) || wal_archive_service_of(volume) == NULL || recorded_ms == 0) {
+    if (!is_database_lost(plan, volume) || wal_archive_service_of(volume) == NULL ||
+        recorded_ms == 0) {
         return CLIENT_OK;
     }
     if (wal_archive_find_part(plan->o, volume, WAL_CHAIN_LATEST, &part) != CLIENT_OK &&
@@ -101,6 +112,7 @@ int restore_choose_archived_parts(struct restore_plan *plan, json_t *names)
     }
     CLIENT_TRY(offsite_api_get_json(o, OFFSITE_STATUS, &status));
     o->cluster_id = client_text(status, "cluster_id");
+    restore_use_backups_of_groups(plan, names);
     if (o->options->at != NULL) {
         return choose_parts_for_time(plan, names);
     }

@@ -30,6 +30,29 @@ const json_t *wal_archive_service_of(const json_t *volume)
     return NULL;
 }
 
+json_t *wal_archive_list_servers(const json_t *listing, const json_t *volume)
+{
+    json_t *servers = json_array();
+    JSON_IN_FOREACH (row, json_object_get(listing, "volumes")) {
+        const char *name = cli_volume_are_replicas(volume, row) ? client_text(row, "replica_member")
+                           : cli_fleet_field_is(row, "name", client_text(volume, "name"))
+                               ? client_text(wal_archive_service_of(row), "name")
+                               : "";
+        JSON_IN_FOREACH (service, json_object_get(row, "services")) {
+            if (cli_fleet_field_is(service, "name", name) &&
+                json_member_is_true(service, "running") &&
+                json_member_is_true(service, "enabled") &&
+                cli_fleet_field_is(row, "state", "ready")) {
+                (void)json_array_append_new(servers,
+                                            json_pack("{s:s,s:s,s:I}", "service", name, "directory",
+                                                      client_text(row, "directory"), "node_id",
+                                                      (json_int_t)client_number(row, "node_id")));
+            }
+        }
+    }
+    return servers;
+}
+
 static const json_t *record_of(const json_t *volume)
 {
     return json_object_get(json_object_get(volume, "backup"), "archive");
@@ -115,19 +138,22 @@ static const json_t *await_archive(struct offsite_command_context *o, const json
                                    clk_ms time_ms)
 {
     const clk_ns deadline = loop_clock() + CATCH_UP_WAIT;
-    for (bool is_first = true;
-         cli_fleet_time_field(record_of(volume), "last") <= time_ms &&
-         time_ms != WAL_CHAIN_LATEST && cli_fleet_field_is(volume, "state", "ready") &&
-         json_member_is_true(wal_archive_service_of(volume), "running") && loop_clock() < deadline;
+    for (bool is_first = true; cli_fleet_time_field(record_of(volume), "last") <= time_ms &&
+                               time_ms != WAL_CHAIN_LATEST && loop_clock() < deadline;
          is_first = false) {
-        if (is_first) {
-            offsite_print("Waiting for the archive to reach that time");
-        }
         cli_pause_ms(CATCH_UP_POLL_MS);
         json_t *listing =
             offsite_keep_json_until_exit(o, cli_fleet_try_get(o->client, CLI_VOLUMES));
         const json_t *current = cli_volume_find(listing, client_text(volume, "name"));
         volume = wal_archive_service_of(current) != NULL ? current : volume;
+        const json_t *servers =
+            offsite_keep_json_until_exit(o, wal_archive_list_servers(listing, volume));
+        if (listing != NULL && json_array_size(servers) == 0) {
+            break;
+        }
+        if (is_first) {
+            offsite_print("Waiting for the archive to reach that time");
+        }
     }
     return volume;
 }

@@ -31,12 +31,19 @@ struct wal_catalog wal_archive_read_catalog(struct offsite_command_context *o,
 /* Applies the retention to all reachable repositories, and records whether they are empty. */
 int wal_archive_expire(struct offsite_command_context *o);
 
+/* ---- wal_archive_parts.c --------------------------------------------------------------------- */
+
+/* Returns a new array of the running servers that may have the log of `volume`: its own, and those
+ * of its replica group. Each has the fields "service", "directory" and "node_id". */
+json_t *wal_archive_list_servers(const json_t *listing, const json_t *volume);
+
 /* ---- wal_archive_workers.c ------------------------------------------------------------------- */
 
 /* What the archiver knows of one database. It has no pointers, so a worker can pass it back. */
 struct wal_progress {
     bool has_target;
-    uint32_t host; /* the node with the repository; 0 for the off-site one */
+    uint32_t host;    /* the node with the repository; 0 for the off-site one */
+    uint32_t primary; /* the node of the server that has returned the last piece */
     char chain[WAL_WORD_MAX];
     char idle_snapshot[WAL_WORD_MAX]; /* see read_log in the recipe */
     uint64_t closed;                  /* the log before this position is never read again */
@@ -51,7 +58,8 @@ struct wal_progress {
     bool lacks_new_bases; /* the newest base is two days old */
 };
 
-/* `volume` is a row of the list of volumes. These print their errors. */
+/* `volume` is a row of the list of volumes, with the result of wal_archive_list_servers as its
+ * field "servers". These print their errors. */
 typedef int wal_worker_fn(struct offsite_command_context *o, const json_t *volume,
                           struct wal_progress *progress);
 /* Stores the newest piece. */
@@ -59,6 +67,8 @@ wal_worker_fn wal_archive_store_piece;
 /* Finds the base of the last piece, and takes a new one if that is missing or old. Sets `base_end`
  * and `first_ms`. */
 wal_worker_fn wal_archive_renew_base;
+/* Lets each former primary delete the log that it has kept for the archive. */
+wal_worker_fn wal_archive_release_logs;
 
 /* Tells the cluster what is archived. `error` may be "". */
 void wal_archive_record(struct offsite_command_context *o, const char *volume,

@@ -64,20 +64,26 @@ static clk_ms convert_time(clk_ms reported_ms, clk_ms start_ms)
                : start_ms;
 }
 
-static struct offsite_child_process_spec operation_spec(struct offsite_command_context *o,
-                                                        const json_t *volume, const char *operation)
+/* Returns NULL if that server no longer runs. */
+static const json_t *find_primary(const json_t *volume, const struct wal_progress *progress)
 {
-    return offsite_service_command_spec(o, client_text(wal_archive_service_of(volume), "name"),
+    return cli_row(json_object_get(volume, "servers"), "node_id", progress->primary);
+}
+
+static struct offsite_child_process_spec operation_spec(struct offsite_command_context *o,
+                                                        const json_t *server, const char *operation)
+{
+    return offsite_service_command_spec(o, client_text(server, "service"),
                                         offsite_sprintf(o, MANIFEST_ARCHIVE_RECIPE "%s", operation),
                                         OFFSITE_NO_STAGES);
 }
 
 /* Returns a file with the operation's output, whose position is after the first line. The file
  * lasts until this process ends. */
-static int run_operation(struct offsite_command_context *o, const json_t *volume,
+static int run_operation(struct offsite_command_context *o, const json_t *server,
                          const char *operation, struct output_line *line, int *ret_fd)
 {
-    struct offsite_child_process_spec child = operation_spec(o, volume, operation);
+    struct offsite_child_process_spec child = operation_spec(o, server, operation);
     child.output = open(o->dir, O_TMPFILE | O_RDWR | O_CLOEXEC, 0600);
     if (child.output < 0) {
         return client_fail(o->client, CLIENT_FAILED, "cannot create a file in %s: %s", o->dir,
@@ -140,23 +146,20 @@ static int open_target(struct offsite_command_context *o, const json_t *volume,
     return offsite_select_host(o, progress->host);
 }
 
-static int read_piece(struct offsite_command_context *o, const json_t *volume,
+static int read_piece(struct offsite_command_context *o, const json_t *server,
                       struct wal_progress *next, struct wal_record *piece, int *ret_fd)
 {
-    const char *directory = client_text(volume, "directory");
+    const char *directory = client_text(server, "directory");
     json_t *service = NULL;
-    CLIENT_TRY(
-        offsite_api_get_json(o,
-                             offsite_sprintf(o, CLI_FLEET_SERVICES "/%s",
-                                             client_text(wal_archive_service_of(volume), "name")),
-                             &service));
+    CLIENT_TRY(offsite_api_get_json(
+        o, offsite_sprintf(o, CLI_FLEET_SERVICES "/%s", client_text(server, "service")), &service));
     const char *operation = offsite_sprintf(
         o, "read_log %08x '%s' %llu '%s' %d %llu", crc32c(0, directory, strlen(directory)),
         next->chain, (unsigned long long)next->closed, next->idle_snapshot, WAL_PIECE_MAX,
         (unsigned long long)client_number(json_object_get(service, "limit"), "disk"));
     struct output_line line = {0};
     struct stat file;
-    CLIENT_TRY(run_operation(o, volume, operation, &line, ret_fd));
+    CLIENT_TRY(run_operation(o, server, operation, &line, ret_fd));
     const uint64_t line_bytes = line.rest.len + 1;
     if (!take_safe_word(&line, next->chain) || !take_number(&line, &piece->from) ||
         !take_number(&line, &piece->to) || !take_number(&line, &piece->marker) ||
@@ -166,7 +169,26 @@ static int read_piece(struct offsite_command_context *o, const json_t *volume,
         return client_fail(o->client, CLIENT_FAILED, "the database has returned an incomplete log");
     }
     piece->chain = bytes_of_str(next->chain);
+    next->primary = cli_fleet_uint_field(server, "node_id");
     return CLIENT_OK;
+}
+
+/* Only a primary returns a piece. */
+static int read_piece_of_primary(struct offsite_command_context *o, const json_t *volume,
+                                 struct wal_progress *next, struct wal_record *piece, int *ret_fd)
+{
+    const struct wal_progress known = *next;
+    const json_t *last = find_primary(volume, &known);
+    if (last != NULL && read_piece(o, last, next, piece, ret_fd) == CLIENT_OK) {
+        return CLIENT_OK;
+    }
+    JSON_IN_FOREACH (server, json_object_get(volume, "servers")) {
+        *next = known;
+        if (server != last && read_piece(o, server, next, piece, ret_fd) == CLIENT_OK) {
+            return CLIENT_OK;
+        }
+    }
+    return client_fail(o->client, CLIENT_FAILED, "the database has no primary");
 }
 
 int wal_archive_store_piece(struct offsite_command_context *o, const json_t *volume,
@@ -179,7 +201,8 @@ int wal_archive_store_piece(struct offsite_command_context *o, const json_t *vol
     struct wal_progress next = *progress;
     progress->has_backlog = false;
     const clk_ms start_ms = loop_wall_clock();
-    CLIENT_TRY(read_piece(o, volume, &next, &piece, &log));
+    CLIENT_TRY(read_piece_of_primary(o, volume, &next, &piece, &log));
+    progress->primary = next.primary;
     const clk_ms reported_ms = piece.time_ms;
     piece.time_ms = convert_time(reported_ms, start_ms);
     if (strcmp(next.chain, progress->chain) != 0) { /* the cluster must learn of it in any case */
@@ -207,12 +230,24 @@ int wal_archive_store_piece(struct offsite_command_context *o, const json_t *vol
     return CLIENT_OK;
 }
 
+int wal_archive_release_logs(struct offsite_command_context *o, const json_t *volume,
+                             struct wal_progress *progress)
+{
+    JSON_IN_FOREACH (server, json_object_get(volume, "servers")) {
+        const struct offsite_child_process_spec child = operation_spec(o, server, "release_log");
+        if (server != find_primary(volume, progress)) {
+            (void)offsite_run_child(o, &child); /* the next worker tries again */
+        }
+    }
+    return CLIENT_OK;
+}
+
 /* ---- bases ----------------------------------------------------------------------------------- */
 
 static int store_base_data(struct offsite_command_context *o, const json_t *volume,
-                           struct wal_record *base, const char **ret_id)
+                           const json_t *server, struct wal_record *base, const char **ret_id)
 {
-    struct offsite_child_process_spec producer = operation_spec(o, volume, "base_backup");
+    struct offsite_child_process_spec producer = operation_spec(o, server, "base_backup");
     const json_t *summary = NULL;
     int ends[2];
     if (pipe2(ends, O_CLOEXEC) != 0) {
@@ -231,15 +266,15 @@ static int store_base_data(struct offsite_command_context *o, const json_t *volu
 }
 
 /* `base` has the chain, and a position from which the target has the log. */
-static int take_base(struct offsite_command_context *o, const json_t *volume,
+static int take_base(struct offsite_command_context *o, const json_t *volume, const json_t *server,
                      struct wal_record *base)
 {
     const json_t *summary = NULL;
     const char *data = "";
     struct output_line line = {0};
     int output = -1;
-    CLIENT_TRY(store_base_data(o, volume, base, &data));
-    CLIENT_TRY(run_operation(o, volume,
+    CLIENT_TRY(store_base_data(o, volume, server, base, &data));
+    CLIENT_TRY(run_operation(o, server,
                              offsite_sprintf(o, "log_position %.*s", BYTES_PRINT(base->chain)),
                              &line, &output));
     if (!take_number(&line, &base->to) || !take_number(&line, &base->time_ms)) {
@@ -279,7 +314,7 @@ int wal_archive_renew_base(struct offsite_command_context *o, const json_t *volu
     if (was_known != (base != NULL) || (base != NULL && !wal_chain_is_base_due(base, &head))) {
         return CLIENT_OK;
     }
-    CLIENT_TRY(take_base(o, volume, &taken));
+    CLIENT_TRY(take_base(o, volume, find_primary(volume, progress), &taken));
     progress->lacks_new_bases = false;
     progress->idle_snapshot[0] = '\0'; /* the base needs a marker after its end */
     progress->base_end = base != NULL ? base->to : taken.to;

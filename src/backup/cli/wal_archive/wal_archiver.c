@@ -24,11 +24,13 @@
 #define BASE_CHECK_EVERY CLK_S(1200)
 #define BASE_RETRY_MIN   CLK_S(10)
 #define BASE_TIMEOUT     CLK_S(24 * 3600)
+#define RELEASE_EVERY    CLK_S(60)
 #define SURVEY_EVERY     CLK_S(5)
 #define EXPIRY_DELAY     CLK_S(60) /* a new leader first stores the newest commits */
 
 enum {
     TICK_MS = 250,
+    WORKERS_PER_DATABASE = 3,
     ERRORS_READ_MAX = 4096,
     EXPIRY_EVERY_MS = 3600 * 1000,
     EXPIRY_TIMEOUT_S = 1800
@@ -48,11 +50,11 @@ struct worker {
 
 struct database {
     struct list link;
-    json_t *volume; /* its row in the last survey */
-    bool is_running;
+    json_t *volume; /* as for wal_worker_fn, from the last survey */
     struct wal_progress progress;
     struct worker piece;
     struct worker base;
+    struct worker release;
     clk_ns base_retry;
 };
 
@@ -196,11 +198,18 @@ static void advance_database(struct archiver *a, struct database *db)
     if (db->piece.pid == 0 && has_worker_ended(&db->base, BASE_TIMEOUT, &has_succeeded)) {
         finish_base(db, has_succeeded);
     }
-    if (!db->is_running || db->piece.pid != 0) {
+    if (has_worker_ended(&db->release, RELEASE_EVERY, &has_succeeded)) {
+        db->release.time += RELEASE_EVERY;
+    }
+    const json_t *servers = json_object_get(db->volume, "servers");
+    if (json_array_size(servers) == 0 || db->piece.pid != 0) {
         return;
     }
+    if (db->release.pid == 0 && now >= db->release.time && json_array_size(servers) > 1) {
+        start_worker(a, db, &db->release, wal_archive_release_logs);
+    }
     if (db->base.pid == 0 && now >= db->base.time && db->progress.has_target &&
-        db->progress.stored > 0) {
+        db->progress.stored > 0 && cli_row(servers, "node_id", db->progress.primary) != NULL) {
         start_worker(a, db, &db->base, wal_archive_renew_base);
     }
     if (now >= db->piece.time) {
@@ -213,12 +222,14 @@ static void advance_database(struct archiver *a, struct database *db)
 static struct database *add_database(struct archiver *a, const json_t *volume)
 {
     const json_t *record = json_object_get(json_object_get(volume, "backup"), "archive");
-    struct worker_outcome *outcomes = mmap(NULL, 2 * sizeof(*outcomes), PROT_READ | PROT_WRITE,
-                                           MAP_SHARED | MAP_ANONYMOUS, -1, 0);
+    struct worker_outcome *outcomes =
+        mmap(NULL, WORKERS_PER_DATABASE * sizeof(*outcomes), PROT_READ | PROT_WRITE,
+             MAP_SHARED | MAP_ANONYMOUS, -1, 0);
     check_allocated(outcomes != MAP_FAILED);
     struct database *db = mem_alloc(sizeof(*db));
     db->piece.outcome = &outcomes[0];
     db->base.outcome = &outcomes[1];
+    db->release.outcome = &outcomes[2];
     const char *chain = client_text(record, "id");
     (void)snprintf(db->progress.chain, WAL_WORD_MAX, "%.*s",
                    (int)strspn(chain, "abcdefghijklmnopqrstuvwxyz0123456789_"), chain);
@@ -234,7 +245,8 @@ static void remove_database(struct database *db)
 {
     stop_worker(&db->piece);
     stop_worker(&db->base);
-    (void)munmap(db->piece.outcome, 2 * sizeof(*db->piece.outcome));
+    stop_worker(&db->release);
+    (void)munmap(db->piece.outcome, WORKERS_PER_DATABASE * sizeof(*db->piece.outcome));
     list_remove(&db->link);
     json_decref(db->volume);
     mem_free(db);
@@ -274,17 +286,20 @@ static void update_databases(struct archiver *a, const json_t *listing, const js
         }
     }
     JSON_IN_FOREACH (volume, json_object_get(listing, "volumes")) {
-        const json_t *service = wal_archive_service_of(volume);
-        if (service == NULL) {
+        if (wal_archive_service_of(volume) == NULL) {
             continue;
         }
         struct database *db = find_database(a, client_text(volume, "name"));
         db = db != NULL ? db : add_database(a, volume);
+        json_t *servers = wal_archive_list_servers(listing, volume);
+        const size_t count = json_array_size(servers);
+        /* The worker may be waiting for a member that is gone, while another one takes over. */
+        if (count > 0 && count < json_array_size(json_object_get(db->volume, "servers"))) {
+            stop_worker(&db->piece);
+        }
         json_decref(db->volume);
         db->volume = json_deep_copy(volume);
-        db->is_running = json_member_is_true(service, "running") &&
-                         json_member_is_true(service, "enabled") &&
-                         cli_fleet_field_is(volume, "state", "ready");
+        (void)json_object_set_new(db->volume, "servers", servers);
         if (must_change_host(db, members)) {
             const clk_ns due = db->piece.pid != 0 ? 0 : db->piece.time;
             stop_worker(&db->piece);

@@ -43,7 +43,8 @@ static enum err report_if_behind(void *context, const struct fleet_service_volum
     struct fleet_backup_result archived;
     struct fleet_row row;
     char last[25] = "none";
-    if (!claim->archives_wal || !claim->is_wanted || !claim->is_running ||
+    const bool may_run = claim->is_running || claim->replica_group.len > 0;
+    if (!claim->archives_wal || !claim->is_wanted || !may_run ||
         fleet_get_row(scan->txn, FLEET_VOLUME, claim->volume, 0, &row) != ERR_OK) {
         return ERR_OK;
     }

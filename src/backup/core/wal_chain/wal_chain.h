@@ -17,6 +17,8 @@
 #define WAL_CHAIN_DAY_MS  (24ULL * 3600 * 1000)
 #define WAL_CHAIN_KEEP_MS (7 * WAL_CHAIN_DAY_MS)
 #define WAL_CHAIN_LATEST  UINT64_MAX
+/* Ends the name of a chain whose server is a member of a replica group. */
+#define WAL_CHAIN_OF_GROUP "_ha"
 
 struct wal_record {
     bool is_base;

@@ -164,7 +164,7 @@ bool manifest_is_single_postgres(const struct manifest *m)
 bool manifest_archives_wal(const struct manifest *m)
 {
     return bytes_eq_str(m->backup.dump, MANIFEST_POSTGRES_RECIPE "dump") && !m->backup.skip &&
-           !m->preview && m->place.replica_group.len == 0;
+           !m->preview;
 }
 
 bool manifest_may_be_database(const struct manifest *m)

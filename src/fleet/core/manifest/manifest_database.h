@@ -17,7 +17,8 @@
 
 /* True for `database: postgres:VERSION` without `ha`. */
 bool manifest_is_single_postgres(const struct manifest *m);
-/* True if the cluster archives the write-ahead log of the service's first volume (ADR 0209). */
+/* True if the cluster archives the write-ahead log of the service's first volume (ADR 0209).
+ * In a replica group, that volume stands for the whole group. */
 bool manifest_archives_wal(const struct manifest *m);
 
 /* Returns the volume whose database both services would open, or an empty slice. The result is
