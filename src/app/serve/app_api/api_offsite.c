@@ -88,6 +88,8 @@ static void propose_result(const struct web_ask *request, enum fleet_backup_resu
     result.first_ms = (clk_ms)json_integer_value(json_object_get(body, "first_ms"));
     result.last_ms = (clk_ms)json_integer_value(json_object_get(body, "last_ms"));
     result.position = (uint64_t)json_integer_value(json_object_get(body, "position"));
+    result.gap_start_ms = (clk_ms)json_integer_value(json_object_get(body, "gap_start_ms"));
+    result.gap_end_ms = (clk_ms)json_integer_value(json_object_get(body, "gap_end_ms"));
     if (text_parse_utc(json_member_text(body, "time"), &result.time_ms) != ERR_OK) {
         web_refuse(request->frontend, request->http, ERR_BAD_INPUT,
                    "expected a JSON object with the field \"time\" in RFC 3339 format");

@@ -17,8 +17,9 @@
 #include "offsite/offsite.h"
 #include "wal_chain/wal_chain.h"
 
-/* Archives the log of all databases until an hour after the last expiry, whose time is the only
- * argument, and then deletes what has expired. The leader runs this as a child process. */
+/* Archives the log of all databases until an hour after the last expiry, and then deletes what has
+ * expired. The leader runs this as a child process. The arguments are the time of the last expiry,
+ * that of the last one that was not interrupted, and the host name of an interrupted one or "". */
 int wal_archiver_run(struct offsite_command_context *o);
 
 /* Returns the service whose log the cluster archives in a row of the list of volumes, or NULL. */

@@ -5,7 +5,18 @@
 #include "json_in/json_member.h"
 #include "loop/loop.h"
 
+#include <sys/mman.h>
+#include <unistd.h>
+
+#define SUCCESSION_TAG "flotilla-succession"
+#define SUCCEEDS_TAG   "succeeds:"
+
 enum {
+    /* With the start of the next archiver and its first piece, this must stay below a minute. */
+    EXPIRY_TIMEOUT_S = 30,
+    DAILY_EXPIRY_TIMEOUT_S = 1800,     /* for an archive that is too large for the shorter time */
+    FORMER_LEADER_STOP_MS = 10 * 1000, /* a former leader has killed its expiry by then */
+    LOCKS_READ_MAX = 64 * 1024,
     FORGOTTEN_AT_ONCE = 10000 /* their IDs must fit into a command line */
 };
 
@@ -17,18 +28,40 @@ uint64_t wal_archive_number_tag(const json_t *snapshot, const char *prefix)
                : 0;
 }
 
+/* A cluster that has taken a backup since a succession still runs. `backups` is newest first. */
+static bool has_run_after(const json_t *backups, const char *cluster, const json_t *succession)
+{
+    JSON_IN_FOREACH (backup, backups) {
+        if (strcmp(offsite_cluster_of(backup), cluster) == 0) {
+            return offsite_sequence_of(backup) > offsite_sequence_of(succession);
+        }
+    }
+    return false;
+}
+
+/* The archive of a predecessor can outlast its backups, so this follows the snapshots of
+ * offsite_record_succession, from the newest one. */
 json_t *wal_archive_list_lineage(struct offsite_command_context *o, const char *cluster)
 {
     struct offsite_command_context of_backups = *o;
     json_t *lineage = offsite_keep_json_until_exit(o, json_pack("{s:b}", cluster, true));
+    json_t *successions = NULL;
     json_t *backups = NULL;
     of_backups.is_archive = false;
-    if (!offsite_is_cluster_location(o)) { /* after a failure, only the cluster itself is known */
-        (void)offsite_list_snapshots_by_tag(&of_backups, OFFSITE_TAG, &backups);
+    if (offsite_is_cluster_location(o) ||
+        offsite_list_snapshots_by_tag(&of_backups, SUCCESSION_TAG, &successions) != CLIENT_OK ||
+        json_array_size(successions) == 0 ||
+        offsite_list_snapshots_by_tag(&of_backups, OFFSITE_TAG, &backups) != CLIENT_OK) {
+        return lineage;
     }
-    JSON_IN_FOREACH (backup, backups) {
-        if (offsite_belongs_to(backup, cluster)) {
-            (void)json_object_set(lineage, offsite_cluster_of(backup), json_true());
+    JSON_IN_FOREACH (succession, successions) {
+        const bool is_own = json_object_get(lineage, offsite_cluster_of(succession)) != NULL;
+        JSON_IN_FOREACH (tag, is_own ? json_object_get(succession, "tags") : NULL) {
+            const char *text = json_is_string(tag) ? json_string_value(tag) : "";
+            if (bytes_has_prefix(bytes_of_str(text), BYTES_LITERAL(SUCCEEDS_TAG)) &&
+                !has_run_after(backups, text + strlen(SUCCEEDS_TAG), succession)) {
+                (void)json_object_set(lineage, text + strlen(SUCCEEDS_TAG), json_true());
+            }
         }
     }
     return lineage;
@@ -179,16 +212,71 @@ static int expire_in_repository(struct offsite_command_context *o, void *context
     return count > 0 ? offsite_run_child(o, &forget) : CLIENT_OK;
 }
 
-int wal_archive_expire(struct offsite_command_context *o)
+int wal_archive_expire(struct offsite_command_context *o, clk_ms completed_ms)
 {
     struct expiry expiry = {0};
+    struct wal_progress begun = {.first_ms = completed_ms, .last_ms = 1};
     json_t *volumes = NULL;
+    const bool is_overdue = loop_wall_clock() - completed_ms >= WAL_CHAIN_DAY_MS;
+    (void)gethostname(begun.chain, sizeof(begun.chain) - 1);
+    /* If the deletion hangs or crashes, the next archiver must not begin with it again. */
+    wal_archive_record(o, BACKUP_WHOLE_ARCHIVE, &begun, "");
+    (void)alarm(is_overdue ? DAILY_EXPIRY_TIMEOUT_S : EXPIRY_TIMEOUT_S);
     CLIENT_TRY(offsite_api_get_json(o, CLI_VOLUMES, &volumes));
     expiry.volumes = volumes;
     expiry.lineage = wal_archive_list_lineage(o, o->cluster_id);
     o->earlier = NULL; /* Flotilla deletes nothing in a former off-site repository */
     const int code = offsite_for_each_repository(o, expire_in_repository, &expiry);
-    const struct wal_progress whole = {.last_ms = code != CLIENT_OK || expiry.kept > 0};
+    const struct wal_progress whole = {.first_ms = loop_wall_clock(),
+                                       .last_ms = code != CLIENT_OK || expiry.kept > 0};
     wal_archive_record(o, BACKUP_WHOLE_ARCHIVE, &whole, "");
     return code;
+}
+
+/* ---- the lock of an interrupted expiry ------------------------------------------------------- */
+
+/* Returns the output of restic, which is empty after a failure. */
+static struct bytes read_restic_output(struct offsite_command_context *o, const char *const *args)
+{
+    struct offsite_child_process_spec restic = offsite_restic_child_spec(o, args);
+    uint8_t *text = offsite_alloc(o, LOCKS_READ_MAX);
+    restic.output = memfd_create("restic", MFD_CLOEXEC);
+    restic.is_urgent = true;
+    const ssize_t len = offsite_run_child(o, &restic) == CLIENT_OK
+                            ? pread(restic.output, text, LOCKS_READ_MAX, 0)
+                            : 0;
+    (void)close(restic.output);
+    return bytes_of(text, len > 0 ? (size_t)len : 0);
+}
+
+static bool is_lock_of(struct offsite_command_context *o, const char *id,
+                       const struct wal_interrupted_expiry *expiry)
+{
+    const struct bytes text = read_restic_output(o, OFFSITE_ARGS("cat", "lock", "--no-lock", id));
+    const json_t *lock =
+        offsite_keep_json_until_exit(o, json_loadb((const char *)text.data, text.len, 0, NULL));
+    const clk_ms time_ms = cli_fleet_time_field(lock, "time");
+    return json_member_is_true(lock, "exclusive") &&
+           cli_fleet_field_is(lock, "hostname", expiry->machine) && time_ms >= expiry->start_ms &&
+           time_ms <= expiry->noticed_ms + FORMER_LEADER_STOP_MS;
+}
+
+/* Restic can remove only all locks, but no other process gets one while an exclusive lock
+ * exists. */
+void wal_archive_remove_lock(struct offsite_command_context *o,
+                             const struct wal_interrupted_expiry *expiry)
+{
+    if (expiry->machine[0] == '\0' ||
+        loop_wall_clock() < expiry->noticed_ms + FORMER_LEADER_STOP_MS) {
+        return;
+    }
+    struct bytes ids = read_restic_output(o, OFFSITE_ARGS("list", "locks", "--no-lock", "--quiet"));
+    while (bytes_find(ids, '\n') < ids.len) {
+        const struct bytes id = bytes_of(ids.data, bytes_find(ids, '\n'));
+        ids = bytes_from(ids, id.len + 1);
+        if (is_lock_of(o, offsite_sprintf(o, "%.*s", BYTES_PRINT(id)), expiry)) {
+            (void)read_restic_output(o, OFFSITE_ARGS("unlock", "--remove-all", "--quiet"));
+            return;
+        }
+    }
 }

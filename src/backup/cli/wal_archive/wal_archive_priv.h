@@ -18,7 +18,8 @@ enum {
 
 /* Returns the number in the snapshot's tag that begins with `prefix`, or 0. */
 uint64_t wal_archive_number_tag(const json_t *snapshot, const char *prefix);
-/* Returns an object with the IDs of `cluster` and its predecessors as keys (offsite_belongs_to). */
+/* Returns an object with the IDs of `cluster` and its predecessors as keys. After a failure, it
+ * has only `cluster`. */
 json_t *wal_archive_list_lineage(struct offsite_command_context *o, const char *cluster);
 /* Appends the snapshots of the repository of `o` that have the tag, which may be NULL. Each gets
  * the field "repository". In an off-site repository, they must be of a cluster in `lineage`. */
@@ -28,8 +29,21 @@ int wal_archive_list_snapshots(struct offsite_command_context *o, const char *ta
  * snapshot. The result lasts until the command ends. */
 struct wal_catalog wal_archive_read_catalog(struct offsite_command_context *o,
                                             const json_t *snapshots, const char *volume);
-/* Applies the retention to all reachable repositories, and records whether they are empty. */
-int wal_archive_expire(struct offsite_command_context *o);
+/* Applies the retention to all reachable repositories, and records whether they are empty. May end
+ * the process. `completed_ms` is the time of the last expiry that was not interrupted. */
+int wal_archive_expire(struct offsite_command_context *o, clk_ms completed_ms);
+
+/* An expiry that has not recorded its end. Its machine may be dead, and restic honors the lock of
+ * another machine for 30 minutes. */
+struct wal_interrupted_expiry {
+    char machine[WAL_WORD_MAX]; /* the host name; "" if there is no such expiry */
+    clk_ms start_ms;
+    clk_ms noticed_ms;
+};
+
+/* Removes the lock that the expiry has left in the repository of `o`, if any. */
+void wal_archive_remove_lock(struct offsite_command_context *o,
+                             const struct wal_interrupted_expiry *expiry);
 
 /* ---- wal_archive_parts.c --------------------------------------------------------------------- */
 
@@ -53,8 +67,11 @@ struct wal_progress {
     uint64_t base_end; /* of the target's base for `stored`; 0 if none is known */
     clk_ms first_ms;   /* as in struct fleet_backup_result */
     clk_ms last_ms;
-    uint64_t last_end; /* `stored` as of `last_ms` */
+    uint64_t last_end;        /* `stored` as of `last_ms` */
+    uint32_t last_host;       /* `host` as of `last_ms` */
+    struct wal_neighbors gap; /* the newest one in the target; all 0 if there is none */
     char base_error[WAL_ERROR_MAX];
+    struct wal_interrupted_expiry expiry;
     bool lacks_new_bases; /* the newest base is two days old */
 };
 
@@ -64,8 +81,8 @@ typedef int wal_worker_fn(struct offsite_command_context *o, const json_t *volum
                           struct wal_progress *progress);
 /* Stores the newest piece. */
 wal_worker_fn wal_archive_store_piece;
-/* Finds the base of the last piece, and takes a new one if that is missing or old. Sets `base_end`
- * and `first_ms`. */
+/* Finds the base of the last piece, and takes a new one if that is missing or old. Sets
+ * `base_end`, `first_ms` and `gap`. */
 wal_worker_fn wal_archive_renew_base;
 /* Lets each former primary delete the log that it has kept for the archive. */
 wal_worker_fn wal_archive_release_logs;

@@ -5,7 +5,8 @@
  *   1. Restic reads a piece from a complete file, and a base is declared only after its data is
  *      stored. So no record describes truncated data.
  *   2. The slot moves past a position only after a stored piece has reached that position.
- *   3. `last_ms` advances only while the target alone can restore that time. */
+ *   3. `last_ms` advances only while the target alone can restore that time. The record names
+ *      the repository that can restore `last_ms`, also while the archive moves to another one. */
 #include "wal_archive/wal_archive_priv.h"
 
 #include "crc/crc32c.h"
@@ -136,6 +137,9 @@ static int open_target(struct offsite_command_context *o, const json_t *volume,
         uint32_t host = 0;
         (void)flock(lock, LOCK_EX);
         const int code = offsite_prepare_archive(o, volume, &host);
+        if (code == CLIENT_OK) {
+            wal_archive_remove_lock(o, &progress->expiry);
+        }
         (void)close(lock);
         CLIENT_TRY(code);
         progress->has_target = true;
@@ -226,6 +230,7 @@ int wal_archive_store_piece(struct offsite_command_context *o, const json_t *vol
     if (progress->base_end > 0 && progress->stored > progress->base_end && !progress->has_backlog) {
         progress->last_ms = piece.time_ms;
         progress->last_end = progress->stored;
+        progress->last_host = progress->host;
     }
     return CLIENT_OK;
 }
@@ -298,17 +303,18 @@ int wal_archive_renew_base(struct offsite_command_context *o, const json_t *volu
                                     .to = progress->stored,
                                     .time_ms = progress->stored_ms};
     json_t *snapshots = offsite_keep_json_until_exit(o, json_array());
-    const json_t *own_cluster =
-        offsite_keep_json_until_exit(o, json_pack("{s:b}", o->cluster_id, true));
     CLIENT_TRY(offsite_select_host(o, progress->host));
     CLIENT_TRY(wal_archive_list_snapshots(o, offsite_sprintf(o, OFFSITE_VOLUME_TAG "%s", name),
-                                          own_cluster, snapshots));
+                                          wal_archive_list_lineage(o, o->cluster_id), snapshots));
     const struct wal_catalog catalog = wal_archive_read_catalog(o, snapshots, name);
     const struct wal_record *base = wal_chain_find_base(&catalog, &head);
     const bool was_known = progress->base_end > 0;
     struct wal_record taken = {.is_base = true, .chain = head.chain, .from = head.to};
     progress->base_end = base != NULL ? base->to : 0;
     progress->first_ms = wal_chain_find_neighbors(&catalog, 0).after_ms;
+    if (progress->gap.after_ms <= progress->first_ms) {
+        progress->gap = (struct wal_neighbors){0};
+    }
     progress->lacks_new_bases = base != NULL && head.time_ms > base->time_ms + 2 * WAL_CHAIN_DAY_MS;
     /* The archiver first learns that a base exists or is gone, because a new one may take hours. */
     if (was_known != (base != NULL) || (base != NULL && !wal_chain_is_base_due(base, &head))) {
@@ -318,8 +324,12 @@ int wal_archive_renew_base(struct offsite_command_context *o, const json_t *volu
     progress->lacks_new_bases = false;
     progress->idle_snapshot[0] = '\0'; /* the base needs a marker after its end */
     progress->base_end = base != NULL ? base->to : taken.to;
-    progress->first_ms =
-        progress->first_ms > 0 ? progress->first_ms : (taken.time_ms + 999) / 1000 * 1000;
+    const clk_ms covered_ms = (taken.time_ms + 999) / 1000 * 1000;
+    const clk_ms before_ms = wal_chain_find_neighbors(&catalog, taken.time_ms).before_ms;
+    progress->first_ms = progress->first_ms > 0 ? progress->first_ms : covered_ms;
+    if (base == NULL && before_ms > 0) {
+        progress->gap = (struct wal_neighbors){before_ms, covered_ms};
+    }
     return CLIENT_OK;
 }
 
@@ -328,9 +338,11 @@ void wal_archive_record(struct offsite_command_context *o, const char *volume,
 {
     offsite_put_record(
         o, "archive", volume,
-        json_pack("{s:b,s:I,s:s,s:s,s:I,s:I,s:I,s:o*}", "consistent", !progress->lacks_new_bases,
-                  "position", (json_int_t)progress->last_end, "time",
+        json_pack("{s:b,s:I,s:s,s:s,s:I,s:I,s:I,s:I,s:I,s:o*}", "consistent",
+                  !progress->lacks_new_bases, "position", (json_int_t)progress->last_end, "time",
                   offsite_format_current_time(o), "id", progress->chain, "node_id",
-                  (json_int_t)progress->host, "first_ms", (json_int_t)progress->first_ms, "last_ms",
-                  (json_int_t)progress->last_ms, "detail", json_string(error)));
+                  (json_int_t)(progress->last_ms > 0 ? progress->last_host : progress->host),
+                  "gap_start_ms", (json_int_t)progress->gap.before_ms, "gap_end_ms",
+                  (json_int_t)progress->gap.after_ms, "first_ms", (json_int_t)progress->first_ms,
+                  "last_ms", (json_int_t)progress->last_ms, "detail", json_string(error)));
 }

@@ -32,8 +32,7 @@ enum {
     TICK_MS = 250,
     WORKERS_PER_DATABASE = 3,
     ERRORS_READ_MAX = 4096,
-    EXPIRY_EVERY_MS = 3600 * 1000,
-    EXPIRY_TIMEOUT_S = 1800
+    EXPIRY_EVERY_MS = 3600 * 1000
 };
 
 /* The memory that a worker shares with the archiver. */
@@ -62,6 +61,8 @@ struct archiver {
     struct offsite_command_context *o;
     struct list databases;
     clk_ns survey_due;
+    struct wal_interrupted_expiry expiry;
+    bool has_last_round; /* all databases were made due for the expiry */
 };
 
 /* ---- workers --------------------------------------------------------------------------------- */
@@ -179,6 +180,7 @@ static void finish_base(struct database *db, bool has_succeeded)
     }
     db->progress.base_end = outcome->progress.base_end;
     db->progress.first_ms = outcome->progress.first_ms;
+    db->progress.gap = outcome->progress.gap;
     memcpy(db->progress.base_error, outcome->error, WAL_ERROR_MAX);
     db->base_retry =
         has_succeeded ? 0 : min_u64(max_u64(2 * db->base_retry, BASE_RETRY_MIN), BASE_CHECK_EVERY);
@@ -233,9 +235,12 @@ static struct database *add_database(struct archiver *a, const json_t *volume)
     const char *chain = client_text(record, "id");
     (void)snprintf(db->progress.chain, WAL_WORD_MAX, "%.*s",
                    (int)strspn(chain, "abcdefghijklmnopqrstuvwxyz0123456789_"), chain);
-    db->progress.host = cli_fleet_uint_field(record, "node_id");
+    db->progress.host = db->progress.last_host = cli_fleet_uint_field(record, "node_id");
+    db->progress.gap = (struct wal_neighbors){cli_fleet_time_field(record, "gap_start"),
+                                              cli_fleet_time_field(record, "gap_end")};
     db->progress.first_ms = cli_fleet_time_field(record, "first");
     db->progress.last_ms = cli_fleet_time_field(record, "last");
+    db->progress.expiry = a->expiry;
     db->progress.last_end = client_number(record, "position");
     list_push_back(&a->databases, &db->link);
     return db;
@@ -321,27 +326,39 @@ static void survey(struct archiver *a)
     a->survey_due = loop_clock() + SURVEY_EVERY;
 }
 
-static bool is_any_worker_running(const struct archiver *a)
+/* Deleting needs the repository's exclusive lock, so it waits for a moment at which no worker runs.
+ * It never holds back a worker for that. The pause begins right after a piece of each database. */
+static bool prepare_expiry(struct archiver *a)
 {
+    bool is_busy = false;
     LIST_FOREACH_ENTRY (struct database, db, &a->databases, link) {
-        if (db->piece.pid != 0 || db->base.pid != 0) {
-            return true;
-        }
+        is_busy = is_busy || db->piece.pid != 0 || db->base.pid != 0;
+        a->has_last_round = a->has_last_round && db->base.pid == 0;
     }
+    if (is_busy || a->has_last_round) {
+        return !is_busy;
+    }
+    LIST_FOREACH_ENTRY (struct database, db, &a->databases, link) {
+        db->piece.time = 0;
+    }
+    a->has_last_round = true;
     return false;
 }
 
-/* Deleting needs the repository's exclusive lock, so it waits for a moment at which no worker runs.
- * It never holds back a worker for that. */
 int wal_archiver_run(struct offsite_command_context *o)
 {
     struct archiver a = {.o = o};
     const clk_ns earliest_expiry = loop_clock() + EXPIRY_DELAY;
     uint64_t expired_ms = 0;
+    uint64_t completed_ms = 0;
     json_t *status = NULL;
-    if (o->arg_count != 1 || text_parse_u64(bytes_of_str(o->args[0]), &expired_ms) != ERR_OK) {
+    if (o->arg_count != 3 || text_parse_u64(bytes_of_str(o->args[0]), &expired_ms) != ERR_OK ||
+        text_parse_u64(bytes_of_str(o->args[1]), &completed_ms) != ERR_OK) {
         return CLIENT_USAGE;
     }
+    a.expiry =
+        (struct wal_interrupted_expiry){.start_ms = expired_ms, .noticed_ms = loop_wall_clock()};
+    (void)snprintf(a.expiry.machine, sizeof(a.expiry.machine), "%s", o->args[2]);
     CLIENT_TRY(offsite_api_get_json(o, OFFSITE_STATUS, &status));
     o->cluster_id = client_text(status, "cluster_id");
     o->is_archive = true;
@@ -356,13 +373,10 @@ int wal_archiver_run(struct offsite_command_context *o)
         /* The difference is also large after the clock was set back. */
         const bool is_due = loop_wall_clock() - expired_ms >= EXPIRY_EVERY_MS;
         is_ending = list_empty(&a.databases) ||
-                    (is_due && loop_clock() >= earliest_expiry && !is_any_worker_running(&a));
+                    (is_due && loop_clock() >= earliest_expiry && prepare_expiry(&a));
     }
     LIST_FOREACH_SAFE (link, after, &a.databases) {
         remove_database(CONTAINER_OF(link, struct database, link));
     }
-    /* If the deletion hangs or crashes, the next archiver must not begin with it again. */
-    wal_archive_record(o, BACKUP_WHOLE_ARCHIVE, &(struct wal_progress){.last_ms = 1}, "");
-    (void)alarm(EXPIRY_TIMEOUT_S);
-    return wal_archive_expire(o);
+    return wal_archive_expire(o, completed_ms);
 }

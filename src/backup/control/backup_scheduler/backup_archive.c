@@ -103,11 +103,16 @@ static enum err start_or_kill_child(void *context, struct table_txn *txn)
     struct fleet_backup_result whole;
     struct err_note note = {{0}};
     char expired[TEXT_U64_MAX + 1];
+    char completed[TEXT_U64_MAX + 1];
+    char machine[FLEET_BACKUP_TEXT_MAX + 1];
     clk_ms configured_ms = 0;
     TRY(read_schedule_time(txn, &configured_ms));
     TRY(fleet_backup_result_get(txn, FLEET_BACKUP_ARCHIVED, BYTES_LITERAL(BACKUP_WHOLE_ARCHIVE), 0,
                                 &whole));
     (void)snprintf(expired, sizeof(expired), "%llu", (unsigned long long)whole.time_ms);
+    (void)snprintf(completed, sizeof(completed), "%llu", (unsigned long long)whole.first_ms);
+    (void)snprintf(machine, sizeof(machine), "%.*s", (int)whole.backup.len,
+                   whole.backup.len > 0 ? (const char *)whole.backup.data : "");
     if (configured_ms != archive->configured_ms) {
         backup_archive_cancel(archive);
     }
@@ -115,7 +120,8 @@ static enum err start_or_kill_child(void *context, struct table_txn *txn)
         return ERR_OK;
     }
     const struct capture_process_options spec = {
-        .argv = (const char *const[]){"/proc/self/exe", BACKUP_ARCHIVER_FLAG, expired, NULL},
+        .argv = (const char *const[]){"/proc/self/exe", BACKUP_ARCHIVER_FLAG, expired, completed,
+                                      machine, NULL},
         .variables = variables.list,
         .timeout = ARCHIVER_TIMEOUT,
         .done = on_child_done,

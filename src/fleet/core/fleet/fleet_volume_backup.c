@@ -56,6 +56,8 @@ enum err fleet_backup_result_encode(enum fleet_backup_result_kind kind, struct b
         write_varint(&w, result->first_ms);
         write_varint(&w, result->last_ms);
         write_varint(&w, result->position);
+        write_varint(&w, result->gap_start_ms);
+        write_varint(&w, result->gap_end_ms);
     }
     TRY(w.err);
     return setting_put_encode(setting_name(kind, volume, name), buf_bytes(&value), to);
@@ -87,6 +89,8 @@ static struct fleet_backup_result decode_result(enum fleet_backup_result_kind ki
         result.first_ms = read_varint(&r);
         result.last_ms = read_varint(&r);
         result.position = read_varint(&r);
+        result.gap_start_ms = read_varint(&r);
+        result.gap_end_ms = read_varint(&r);
     }
     return reader_ok(&r) && version == RESULT_VERSION ? result : (struct fleet_backup_result){0};
 }

@@ -38,6 +38,9 @@ struct fleet_backup_result {
     clk_ms first_ms;
     clk_ms last_ms;
     uint64_t position; /* the end of the archived log as of `last_ms` */
+    /* The archive's newest gap is between these times; 0 if there is none. */
+    clk_ms gap_start_ms;
+    clk_ms gap_end_ms;
 };
 
 /* Encodes the body of the SETTING_CMD_PUT that stores a result. */

@@ -29,6 +29,8 @@ static void render_archive(const struct api_fleet_render_params *page,
     render_time_and_id(out, archived);
     render_time_if_set(out, "first", archived->first_ms);
     render_time_if_set(out, "last", archived->last_ms);
+    render_time_if_set(out, "gap_start", archived->gap_start_ms);
+    render_time_if_set(out, "gap_end", archived->gap_end_ms);
     json_out_field_u64(out, "position", archived->position);
     json_out_field_u64(out, "node_id", archived->node);
     json_out_field_bytes(out, "detail",
