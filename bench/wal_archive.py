@@ -46,9 +46,11 @@ def start_archive(site: DatabaseSite) -> None:
 
 
 def stop_archive(site: DatabaseSite) -> None:
+    """Also turns off the compression of the log, which is part of the archive's cost."""
     site.run("backups", "unschedule", "--yes")
     wait_until("the slot is gone", lambda: site.shell("db", "psql -U postgres -Atc 'SELECT count(pg_drop_replication_slot(slot_name)) FROM "
                                                             "pg_replication_slots'") == "0", 60, 2)
+    site.shell("db", "sed -i /^wal_compression/d $PGDATA/postgresql.conf; psql -U postgres -c 'SELECT pg_reload_conf()'")
 
 
 def pgbench(site: DatabaseSite) -> float:

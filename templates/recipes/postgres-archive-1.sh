@@ -96,8 +96,17 @@ SELECT slot_name, restart_lsn - '0/0', $FLUSHED, $NOW,
 END
 }
 
+# Most of the log is images of pages, which cost the server far less to compress than restic to store.
+compress_log() {
+    [ "$(sql -c "SELECT source = 'default' AND 'lz4' = ANY (enumvals) FROM pg_settings
+        WHERE name = 'wal_compression'")" = t ] || return 0
+    printf '\n%s\n' 'wal_compression = lz4' >>"$PGDATA/postgresql${GROUP:+.base}.conf"
+    sql -o /dev/null -c 'SELECT pg_reload_conf()'
+}
+
 # Patroni drops a slot unless its settings name it. The arguments are the directory and the chain.
 begin_chain() {
+    compress_log
     [ -z "${GROUP:-}" ] || configure_patroni "$2" "{'ignore_slots': [*own_slots, {'name': '$2'}]}"
     start=$(sql -c "SELECT $FLUSHED FROM pg_create_physical_replication_slot('$2', true)")
     open_chain "$1" "$2" "$start"

@@ -113,6 +113,7 @@ def the_log_is_limited_while_nothing_is_archived_and_the_gap_is_known() -> None:
         site.run("deploy")
         site.run("backups", "schedule")
         first = await_archive(site)
+        check(site.sql("SHOW wal_compression") == "lz4", "the log is not compressed")
         check(site.sql("SHOW max_slot_wal_keep_size") == "128MB", "the log is not limited to an eighth of limit.disk")
         site.run("backups", "unschedule", "--yes")
         site.shell("db", "psql -U postgres", "ALTER SYSTEM SET max_slot_wal_keep_size = '16MB'; SELECT pg_reload_conf();")
