@@ -10,6 +10,7 @@ import os
 import pathlib
 import re
 import shutil
+import socket
 import sys
 from typing import Any
 
@@ -61,7 +62,8 @@ def through_tunnel(*args: str) -> str:
 def set_up() -> None:
     site.deploy("db", {**WORKER, "project": "shop", "volumes": "rows", "backup": DUMP})
     site.deploy("files", {**WORKER, "project": "shop", "volumes": "media", "offer": "volume:media to shop-api"})
-    site.deploy("ledger", {**WORKER, "project": "shop-api", "volumes": ["books", "shop-media"], "external_volumes": "shop-media"})
+    site.deploy("ledger", {**WORKER, "project": "shop-api", "volumes": ["books", "shop-media"], "external_volumes": "shop-media",
+                           "backup": {"dump": "echo x | tee -a $VOLUME_BOOKS/dumps", "restore": "cat"}})
     shell("db", "echo first >$VOLUME_ROWS/row")
     site.enable_acls()
     developer.update(site.export("--access", "deploy", "--project", "shop"))
@@ -72,11 +74,16 @@ def set_up() -> None:
     wait_until("the first backup", lambda: json.loads(site.run("backups", "status", "--json"))["succeeded"], 300, 0.2)
 
 
-def a_backup_reports_only_the_projects_volumes() -> None:
+def a_backup_covers_only_the_projects_volumes() -> None:
+    dumps = shell("ledger", "cat $VOLUME_BOOKS/dumps")
+    shell("db", "rm $VOLUME_ROWS/row")
+    check("row: No such file" in backups("now", code=1), "the cause of the failure is hidden")
     shell("db", "echo second >$VOLUME_ROWS/row")
     output = backups("now")
-    stored = re.search(r"volume shop-rows: stored in backup (\w+)", output)
+    stored = re.search(r"Backup (\w+) is complete for your volumes", output)
     check(stored is not None and "books" not in output, output)
+    check(shell("ledger", "cat $VOLUME_BOOKS/dumps") == dumps, "the dump command of another project has run")
+    check(site.run("backups", "get", "shop-api-books", "--dump").startswith("x\n"), "the other project's dump is gone")
     developer["backup"] = stored[1] if stored else ""
     listing = backups("list")
     check(developer["backup"] in listing and "shop-rows" in listing and "books" not in listing, listing)
@@ -119,12 +126,15 @@ def the_console_has_the_same_operations() -> str | None:
 
 def nothing_of_another_project_or_of_the_cluster_is_reached() -> None:
     before = {name: row["directory"] for name, row in volumes().items()}
-    for line, text in (("restore shop-api/ledger", "no such service"), ("restore -p shop-api ledger", DENIED), ("verify shop-api-books", "does not belong"),
+    for line, text in (("restore shop-api/ledger", "no such service"), ("restore -p shop-api ledger", DENIED), ("verify shop-api-books", "no such service"),
                        ("restore files", "does not control the service ledger"), ("restore shop-media --to shop-api/ledger", "or that service does not exist"),
                        ("restore db --as copy", DENIED), ("restore --lost", DENIED), ("restore --stream MAIL", DENIED),
                        ("restore --secret shop/key", DENIED), ("verify --cluster 1", DENIED), ("get db --dump", DENIED), ("schedule", DENIED)):
         output = backups(line, code=1)
         check(text in output, f"{line}: {output}")
+    for line in "restore db --to {}", "restore db --to {}/ledger", "verify {}-books", "undo {}-books", "restore -p {} --env api db":
+        existing, missing = (backups(line.format(name), code=1).replace(name, "NAME") for name in ("shop-api", "shop-none"))
+        check(existing == missing, f"{existing} differs from {missing}")
     # The client names the volumes, but the node decides.
     claimed = "shop-rows,shop-api-books,volume:shop-api-books,service:ledger"
     for args, text in ((("restore", "", "--project=shop-api", "--", "ledger"), DENIED), (("get", "", "--", "shop-rows"), "does not accept"),
@@ -158,6 +168,22 @@ def a_recreated_volume_gets_its_own_projects_backup() -> None:
     check("second" in shell("db", "cat $VOLUME_ROWS/row"), "the dump was not loaded")
 
 
+def no_error_names_the_offsite_location() -> None:
+    with socket.create_server(("127.0.0.1", 0)) as closed:
+        location = f"127.0.0.1:{closed.getsockname()[1]}"
+    schedule = {"repository": f"sftp://hidden@{location}/hidden", "password": "x", "ssh_key": "x", "known_hosts": "x", "schedule": "@yearly", "keep": 2}
+    stored = site.ask(site.admin_token, "PUT", "/v1/fleet/secrets/flotilla.internal/offsite", schedule)
+    check(stored.status == 200, stored.text())
+    wait_until("the backup fails", lambda: json.loads(site.run("backups", "status", "--json"))["error"], 60, 0.2)
+    check(location in site.run("backups", "list", code=1), "an administrator does not see the cause")
+    record = {**volumes()["shop-media"]["backup"], "result": "not_verified", "detail": f"cannot open {location}"}
+    check(site.ask(site.admin_token, "PUT", "/v1/flotilla/offsite/verification/shop-media", record).status == 200, "the result is not recorded")
+    output = backups("status") + backups("now", code=1) + backups("list", code=1) + backups("verify files")
+    output += site.ask(developer["token"], "GET", "/v1/flotilla/problems").text()
+    check("hidden@" not in output and "127.0.0.1" not in output, output)
+    site.run("backups", "schedule", "cluster:")
+
+
 def waiting_commands_do_not_take_all_sessions() -> None:
     # Each backup waits for this lock, which lasts until the node has stopped.
     fcntl.flock(os.open(site.fleet.any().directory / "offsite.token", os.O_RDONLY), fcntl.LOCK_EX)
@@ -173,7 +199,7 @@ if __name__ == "__main__":
     with site:
         set_up()
         status = rig.run_cases([
-            a_backup_reports_only_the_projects_volumes, a_database_is_restored_and_the_restore_is_undone, the_console_has_the_same_operations,
+            a_backup_covers_only_the_projects_volumes, a_database_is_restored_and_the_restore_is_undone, the_console_has_the_same_operations,
             nothing_of_another_project_or_of_the_cluster_is_reached, a_reused_name_does_not_lead_to_the_earlier_owners_data,
-            a_recreated_volume_gets_its_own_projects_backup, waiting_commands_do_not_take_all_sessions])
+            a_recreated_volume_gets_its_own_projects_backup, no_error_names_the_offsite_location, waiting_commands_do_not_take_all_sessions])
     sys.exit(status)

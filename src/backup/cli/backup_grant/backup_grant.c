@@ -3,13 +3,8 @@
 
 #include "fleet_cli/cli_volume.h"
 #include "json_in/json_in.h"
-#include "loop/loop.h"
 
-#include <errno.h>
-#include <fcntl.h>
-#include <stdio.h>
 #include <stdlib.h>
-#include <unistd.h>
 
 static const char *const LISTS[] = {"volumes", CLI_KEPT_VOLUMES};
 
@@ -54,6 +49,52 @@ static bool is_used_by(const json_t *volume, const char *service)
 }
 
 /* ---- the project ----------------------------------------------------------------------------- */
+
+static bool is_used_by_granted_service(const json_t *volume)
+{
+    JSON_IN_FOREACH (user, json_object_get(volume, "services")) {
+        if (has_item(BYTES_LITERAL("service:"), client_text(user, "name"))) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* A borrowed volume stays, so that the restore of its service does not silently leave it out. */
+static void hide_volumes(const struct offsite_command_context *o, json_t *listing)
+{
+    for (size_t i = 0; i < COUNT_OF(LISTS); i++) {
+        json_t *volumes = json_object_get(listing, LISTS[i]);
+        for (size_t k = json_array_size(volumes); k > 0; k--) {
+            const json_t *volume = json_array_get(volumes, k - 1);
+            if (json_object_get(o->work->call->view->visible_projects,
+                                client_text(volume, "project")) == NULL &&
+                !is_used_by_granted_service(volume)) {
+                (void)json_array_remove(volumes, k - 1);
+            }
+        }
+    }
+}
+
+int backup_grant_hide_other_projects(struct offsite_command_context *o)
+{
+    json_t *listing = NULL;
+    if (!backup_grant_is_active()) {
+        return CLIENT_OK;
+    }
+    json_t *projects = offsite_keep_json_until_exit(o, json_object());
+    CLIENT_TRY(offsite_api_get_json(o, CLI_VOLUMES, &listing));
+    for (size_t i = 0; i < COUNT_OF(LISTS); i++) {
+        JSON_IN_FOREACH (volume, json_object_get(listing, LISTS[i])) {
+            if (backup_grant_has_volume(client_text(volume, "name"))) {
+                (void)json_object_set(projects, client_text(volume, "project"), json_true());
+            }
+        }
+    }
+    o->work->call->view->visible_projects = projects;
+    o->filter_volumes = hide_volumes;
+    return CLIENT_OK;
+}
 
 /* A bare name of a project's service does not count, because several projects may have it. */
 static bool is_named_by(const json_t *volume, const char *argument)
@@ -165,70 +206,42 @@ int backup_grant_check_part(struct offsite_command_context *o, const json_t *vol
 
 /* ---- taking a backup ------------------------------------------------------------------------- */
 
-/* The output of a backup names all volumes, and has the errors of other projects' commands. */
-static int back_up_silently(struct offsite_command_context *o)
+static void add_to_partial_backup(struct offsite_command_context *o,
+                                  struct offsite_partial *partial, const json_t *volume)
 {
-    const int null = open("/dev/null", O_WRONLY | O_CLOEXEC);
-    const int output = fcntl(STDOUT_FILENO, F_DUPFD_CLOEXEC, 0);
-    const int errors = fcntl(STDERR_FILENO, F_DUPFD_CLOEXEC, 0);
-    const bool is_silent = output >= 0 && errors >= 0 && fflush(stdout) == 0 &&
-                           dup2(null, STDOUT_FILENO) >= 0 && dup2(null, STDERR_FILENO) >= 0;
-    const int cause = errno;
-    if (is_silent) {
-        (void)offsite_back_up_to_location(o); /* the records of the volumes have the result */
-        (void)fflush(stdout);
+    const char *project = offsite_sprintf(o, "(%s)", client_text(volume, "project"));
+    (void)json_object_set(partial->volumes, client_text(volume, "name"), json_true());
+    if (strstr(partial->owner, project) == NULL) {
+        partial->owner = offsite_sprintf(o, "%s%s", partial->owner, project);
     }
-    (void)dup2(output, STDOUT_FILENO);
-    (void)dup2(errors, STDERR_FILENO);
-    (void)close(null);
-    (void)close(output);
-    (void)close(errors);
-    return is_silent ? CLIENT_OK
-                     : client_fail(o->client, CLIENT_FAILED, "cannot redirect the output: %s",
-                                   strerrordesc_np(cause));
-}
-
-/* Returns false if the volume should have got a new copy, and has not. */
-static bool report_volume(const json_t *volume, uint64_t started_ms)
-{
-    const char *name = client_text(volume, "name");
-    const json_t *backup = json_object_get(volume, "backup");
-    if (cli_fleet_field_is(backup, "state", "skipped")) {
-        offsite_print("volume %s: left out because of backup.skip or preview", name);
-    } else if (cli_fleet_time_field(backup, "time") >= started_ms) {
-        offsite_print("volume %s: stored in backup %s%s", name, client_text(backup, "id"),
-                      offsite_consistency_warning(backup));
-    } else if (cli_fleet_field_is(volume, "state", "creating")) {
-        offsite_print("volume %s: left out because it has no data yet", name);
-    } else {
-        offsite_print("volume %s: not stored", name);
-        return false;
+    JSON_IN_FOREACH (user, json_object_get(volume, "services")) {
+        if (has_item(BYTES_LITERAL("service:"), client_text(user, "name"))) {
+            (void)json_object_set(partial->services, client_text(user, "name"), json_true());
+        }
     }
-    return true;
 }
 
 int backup_grant_back_up(struct offsite_command_context *o)
 {
-    const uint64_t started_ms = loop_wall_clock();
+    struct offsite_partial partial = {"", offsite_keep_json_until_exit(o, json_object()),
+                                      offsite_keep_json_until_exit(o, json_object())};
+    struct offsite_command_context confined = *o;
     json_t *listing = NULL;
-    size_t failures = 0;
     /* Without a schedule, no backup would ever expire. */
     if (!cli_fleet_field_is_truthy(o->repository, "schedule")) {
         return client_next(client_fail(o->client, CLIENT_FAILED, "no backups are scheduled"),
                            "an administrator must run flotilla backups schedule");
     }
-    offsite_print("Taking a backup. Only the volumes that your token controls are reported.");
-    CLIENT_TRY(back_up_silently(o));
     CLIENT_TRY(offsite_api_get_json(o, CLI_VOLUMES, &listing));
     JSON_IN_FOREACH (volume, json_object_get(listing, "volumes")) {
-        failures += backup_grant_has_volume(client_text(volume, "name")) &&
-                    !report_volume(volume, started_ms);
+        if (backup_grant_has_volume(client_text(volume, "name"))) {
+            add_to_partial_backup(o, &partial, volume);
+        }
     }
-    return failures == 0
-               ? CLIENT_OK
-               : client_next(client_fail(o->client, CLIENT_FAILED,
-                                         "the backup lacks a new copy of %zu of your volumes",
-                                         failures),
-                             "try the service's backup commands with flotilla exec; with an "
-                             "administrator's token, flotilla backups now prints the cause");
+    if (json_object_size(partial.volumes) == 0) {
+        return client_fail(o->client, CLIENT_FAILED, "the token controls no volume to back up");
+    }
+    confined.partial = &partial;
+    confined.volume_names = partial.volumes;
+    return offsite_back_up_to_location(&confined);
 }

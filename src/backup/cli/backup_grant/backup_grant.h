@@ -9,11 +9,12 @@
 
 #include "offsite/offsite.h"
 
-/* The environment variable that has the grant. */
-#define BACKUP_GRANT_VARIABLE "FLOTILLA_BACKUP_GRANT"
-
 bool backup_grant_is_active(void);
 bool backup_grant_has_volume(const char *name);
+
+/* Removes the other projects from the lists of services and volumes that the command reads from now
+ * on, so that no error shows whether a name exists there. */
+int backup_grant_hide_other_projects(struct offsite_command_context *o);
 
 /* In these functions, `listing` is a response of CLI_VOLUMES. */
 
@@ -31,7 +32,7 @@ int backup_grant_check_service(const struct offsite_command_context *o, const js
 int backup_grant_check_part(struct offsite_command_context *o, const json_t *volume,
                             const json_t *part, const char *id);
 
-/* The verb `now`: takes a backup of the cluster, and reports only on the granted volumes. */
+/* The verb `now`: takes a partial backup (offsite.h) of the granted volumes. */
 int backup_grant_back_up(struct offsite_command_context *o);
 
 #endif

@@ -308,6 +308,7 @@ int backup_verify_volumes(struct offsite_command_context *o)
     if (o->arg_count == 0 && (o->options->project != NULL || o->options->env != NULL)) {
         return cli_usage(o->work->call, "--project and --env require a service or a volume");
     }
+    CLIENT_TRY(backup_grant_hide_other_projects(o));
     CLIENT_TRY(offsite_api_get_json(o, OFFSITE_STATUS, &status));
     CLIENT_TRY(offsite_api_get_json(o, CLI_VOLUMES, &listing));
     CLIENT_TRY(volume_restore_resolve_arguments(o, names));

@@ -88,7 +88,7 @@ static const struct cli_command COMMANDS[] = {
      FLAGS_OF(FLAGS_PLAIN), VERB_ACTION(run_list, 0, 0)},
     {"backups now", "", "Take a backup now, and wait for it",
      "If a volume cannot be read, the backup keeps that volume's previous data, and the exit code is 1.\n"
-     "With a project's token, the output and the exit code cover only the volumes of that project.\n",
+     "With a project's token, the backup has new copies only of the volumes of that project.\n",
      "  flotilla backups now\n",
      FLAGS_OF(FLAGS_PLAIN), VERB_ACTION(run_now, 0, 0)},
     {"backups schedule", "[cluster:]", "Turn on scheduled backups, or change their settings",

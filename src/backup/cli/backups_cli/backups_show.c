@@ -139,7 +139,7 @@ static void add_backup_row(struct offsite_command_context *o, struct grid *grid,
 {
     grid_cell(grid, "%s", client_text(backup, "short_id"));
     grid_cell(grid, "%s", offsite_format_age(o, client_text(backup, "time")));
-    grid_cell(grid, "%s", offsite_has_tag(backup, "incomplete") ? "incomplete" : "complete");
+    grid_cell(grid, "%s", offsite_completeness_of(backup));
     grid_cell(grid, "%s", where);
     grid_cell(grid, "%s", offsite_cluster_of(backup));
     grid_cell(grid, "%s", volumes_of(o, backup));

@@ -601,15 +601,55 @@ static int finish_restore(const struct cluster_restore *r)
     return CLIENT_OK;
 }
 
+/* The partial backups since the chosen one have newer data. The last of them has all of it. */
+static int use_newer_partial_backup(const struct cluster_restore *r)
+{
+    struct offsite_command_context *o = r->o;
+    json_t *parts = json_object_get(r->index, "volumes");
+    json_t *backups = NULL;
+    json_t *index = NULL;
+    const json_t *newest = NULL;
+    CLIENT_TRY(offsite_list_snapshots_by_tag(o, OFFSITE_TAG, &backups));
+    JSON_IN_FOREACH (backup, backups) {
+        if (cli_fleet_field_is(backup, "short_id", client_text(r->index, "id"))) {
+            newest = offsite_newest_of_cluster(backups, offsite_cluster_of(backup));
+        }
+    }
+    if (!offsite_is_partial(newest)) {
+        return CLIENT_OK;
+    }
+    const char *id = client_text(newest, "short_id");
+    CLIENT_TRY(offsite_read_backup_index(o, id, &index));
+    CLIENT_TRY(offsite_annotate_parts(o, index));
+    json_t *newer = json_object_get(index, "volumes");
+    OFFSITE_FOREACH_KEY (at, newer) {
+        const char *name = json_object_iter_key(at);
+        json_t *part = json_object_iter_value(at);
+        const json_t *saved = json_object_get(parts, name);
+        if (!cli_fleet_field_is(saved, "made", client_text(part, "made"))) {
+            (void)client_fail(o->client, CLIENT_OK,
+                              "warning: backup %s has a volume %s that is newer than the cluster's "
+                              "state. Deploy its service afterwards, and restore that backup",
+                              id, name);
+        } else if (!cli_fleet_field_is(saved, "snapshot", client_text(part, "snapshot"))) {
+            offsite_print("Volume %s gets the newer data of backup %s.", name, id);
+            (void)json_object_set(parts, name, part);
+        }
+    }
+    return CLIENT_OK;
+}
+
 /* One bad volume must neither take the whole cluster back in time, nor prevent its restore. */
 static int read_index(struct cluster_restore *r, const char *id, bool avoids_failed)
 {
     CLIENT_TRY(offsite_read_backup_index(r->o, id, &r->index));
+    CLIENT_TRY(offsite_require_state(r->o, r->index));
     if (!avoids_failed) {
         return CLIENT_OK;
     }
     json_t *parts = json_object_get(r->index, "volumes");
     CLIENT_TRY(offsite_annotate_parts(r->o, r->index));
+    CLIENT_TRY(r->o->options->backup == NULL ? use_newer_partial_backup(r) : CLIENT_OK);
     OFFSITE_FOREACH_KEY (at, parts) {
         const char *name = json_object_iter_key(at);
         if (offsite_avoid_failed_part(r->o, parts, &name, 1) != CLIENT_OK) {
@@ -639,7 +679,7 @@ static int open_journal(struct cluster_restore *r)
     }
     CLIENT_TRY(r->machine->check_is_empty(r->machine, o));
     const char *id = NULL;
-    CLIENT_TRY(offsite_choose_backup(o, NULL, &id));
+    CLIENT_TRY(offsite_choose_backup(o, NULL, true, &id));
     CLIENT_TRY(read_index(r, id, true));
     offsite_print("Backup %s is from %s.\n"
                   "The restore starts its services and jobs, so the old cluster must be gone. To "

@@ -57,6 +57,7 @@ static int run_in_new_context(const struct cli_work *work, const char *path, siz
                                         .options = work->own,
                                         .args = work->words.at + first_arg,
                                         .arg_count = work->words.count - first_arg,
+                                        .is_confined = getenv(BACKUP_GRANT_VARIABLE) != NULL,
                                         .owned = json_array(),
                                         .secret_file = work->options.secret_file};
     const int code = prepare_and_run(&o, path, body);
@@ -286,7 +287,7 @@ int offsite_list_backups(struct offsite_command_context *o)
     JSON_IN_FOREACH (backup, backups) {
         grid_cell(&grid, "%s", client_text(backup, "short_id"));
         grid_cell(&grid, "%s", offsite_format_age(o, client_text(backup, "time")));
-        grid_cell(&grid, "%s", offsite_has_tag(backup, "incomplete") ? "incomplete" : "complete");
+        grid_cell(&grid, "%s", offsite_completeness_of(backup));
         grid_cell(&grid, "%s", offsite_cluster_of(backup));
         grid_cell(&grid, "%s", client_text(backup, "hostname"));
     }

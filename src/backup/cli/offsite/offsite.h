@@ -12,6 +12,9 @@
  *                 "need_data": {SERVICE: true}, "skipped": {VOLUME: true}, "nodes",
  *                 "gateways": {NODE: ADDRESS}}
  *
+ * A *partial* backup is taken for a project's token (ADR 0212). It has no state, and new parts only
+ * for the token's volumes. It takes all other parts over from the previous backup.
+ *
  * A PART is {"snapshot", "bytes", "time"}. That of a volume also has "node", "made" and
  * "consistent", and for a dump "service" and "restore". That of an anonymous volume has "owner",
  * "path" and "host_number". The services in "need_data" must not start without such a volume.
@@ -63,6 +66,10 @@
 #define OFFSITE_HOLD_TAG "hold:"
 /* The backups that one command has stored on several nodes have the same time after this tag. */
 #define OFFSITE_RUN_TAG "run:"
+/* A partial backup has this tag with its owner, the tag "incomplete", and "partial" in its index. */
+#define OFFSITE_PARTIAL_TAG "partial:"
+/* The environment variable that has the grant (backup_grant.h). */
+#define BACKUP_GRANT_VARIABLE "FLOTILLA_BACKUP_GRANT"
 /* Iterates over a JSON object; `at` is for json_object_iter_key and json_object_iter_value. */
 #define OFFSITE_FOREACH_KEY(at, object)                                                            \
     for (void *(at) = json_object_iter(object); (at) != NULL;                                      \
@@ -113,6 +120,13 @@ struct offsite_options {
     bool old_machine_is_off;
 };
 
+/* What a partial backup covers. The objects have names as their keys. */
+struct offsite_partial {
+    const char *owner; /* the volumes' projects */
+    json_t *volumes;
+    json_t *services; /* those whose backup commands may run */
+};
+
 /* The state of one command. */
 struct offsite_command_context {
     const struct cli_work *work;
@@ -126,7 +140,11 @@ struct offsite_command_context {
     json_t *earlier; /* the former off-site repositories whose retention lasts; may be NULL */
     const json_t *volumes; /* the cluster's volumes, with their last verifications; may be NULL */
     const json_t
-        *volume_names;      /* an object of the volumes that offsite_backup stores; NULL for all */
+        *volume_names; /* an object of the volumes that offsite_backup stores; NULL for all */
+    const struct offsite_partial *partial; /* NULL unless a partial backup is being taken */
+    bool is_confined; /* the caller has a grant, and must not learn of locations or clusters */
+    /* If not NULL, offsite_api_get_json applies this to each list of volumes. */
+    void (*filter_volumes)(const struct offsite_command_context *o, json_t *listing);
     const char *cluster_id; /* of the cluster that is being backed up */
     uint64_t run_ms;        /* for OFFSITE_RUN_TAG; 0 for an off-site backup */
     bool pads_archives;     /* false while nodes of an older version must be able to restore */
@@ -225,7 +243,7 @@ int offsite_init_repository(struct offsite_command_context *o);
 /* With the location "cluster:", restic can run only after offsite_select_backup, or within
  * offsite_for_each_repository. Both also work with any other location. */
 bool offsite_is_cluster_location(const struct offsite_command_context *o);
-/* Returns the node or the location of the repository, for messages. */
+/* Returns the node or the location of the repository, as far as the caller may know it. */
 const char *offsite_where(struct offsite_command_context *o);
 const char *offsite_copies_sftp_option(struct offsite_command_context *o);
 
@@ -235,7 +253,7 @@ typedef int offsite_repository_fn(struct offsite_command_context *o, void *conte
 int offsite_for_each_repository(struct offsite_command_context *o, offsite_repository_fn *visit,
                                 void *context);
 /* Like offsite_choose_backup, but among all repositories, and makes `o` use the chosen one. Without
- * --backup, the result has the newest data of all `count` volumes. `count` may be 0. */
+ * --backup, the result has the newest data of all `count` volumes, or the newest state for 0. */
 int offsite_select_backup(struct offsite_command_context *o, const char *own_cluster,
                           const char *const *volumes, size_t count, const char **ret_id);
 /* Gives each part of `index` that has failed verification the field "failed_in", with the ID of the
@@ -284,6 +302,9 @@ bool offsite_has_tag(const json_t *snapshot, const char *tag);
 /* Returns the rest of the snapshot's tag that begins with `prefix`, or "". */
 const char *offsite_tag_value(const json_t *snapshot, const char *prefix);
 const char *offsite_cluster_of(const json_t *snapshot);
+bool offsite_is_partial(const json_t *snapshot);
+/* Returns "complete", "incomplete" or "partial". */
+const char *offsite_completeness_of(const json_t *snapshot);
 /* True if the cluster has made the snapshot, or has succeeded the cluster that made it. */
 bool offsite_belongs_to(const json_t *snapshot, const char *cluster);
 /* Records that `cluster` was restored from the backup `id`. It thereby succeeds the backup's
@@ -316,9 +337,9 @@ int offsite_pipe_part_to_command(struct offsite_command_context *o, const char *
                                  const json_t *part, struct offsite_child_process_spec consumer);
 /* Returns the ID of the backup that --backup names, or else of the newest backup of the cluster
  * named by --cluster, or else of `own_cluster`. If that is NULL too, the repository must have the
- * backups of only one cluster. */
+ * backups of only one cluster. With `needs_state`, partial backups do not count. */
 int offsite_choose_backup(struct offsite_command_context *o, const char *own_cluster,
-                          const char **ret_id);
+                          bool needs_state, const char **ret_id);
 /* Reads the index of the backup `id`, and adds the field "id" to it. */
 int offsite_read_backup_index(struct offsite_command_context *o, const char *id,
                               json_t **ret_index);
@@ -326,6 +347,8 @@ int offsite_read_backup_index(struct offsite_command_context *o, const char *id,
 const char *offsite_find_state_snapshot_file(struct offsite_command_context *o);
 /* Returns the end of a line about a part: a warning if it is inconsistent, otherwise "". */
 const char *offsite_consistency_warning(const json_t *part);
+/* Fails for the index of a partial backup. */
+int offsite_require_state(const struct offsite_command_context *o, const json_t *index);
 /* Downloads the main snapshot into the private directory, and returns the path of its state. */
 int offsite_download_cluster_state(struct offsite_command_context *o, const json_t *index,
                                    const char **ret_path);

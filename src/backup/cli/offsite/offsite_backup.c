@@ -115,8 +115,16 @@ static int run_service_backup_prepare_hook(struct offsite_command_context *o, co
     const json_t *file = json_object_get(release, "file");
     json_t *commands = json_object_get(file, "backup");
     const char *prepare = client_text(commands, "prepare");
-    if (client_text(commands, "dump")[0] != '\0' &&
-        offsite_is_first_volume_of_service(file, volume)) {
+    const bool has_dump = client_text(commands, "dump")[0] != '\0' &&
+                          offsite_is_first_volume_of_service(file, volume);
+    if ((has_dump || prepare[0] != '\0') && o->partial != NULL &&
+        json_object_get(o->partial->services, service) == NULL) {
+        return client_fail(o->client, CLIENT_FAILED,
+                           "Permission denied: a backup of volume %s runs a command in the service "
+                           "%s, which the token does not control",
+                           volume, service);
+    }
+    if (has_dump) {
         (void)json_object_update(part, commands);
         (void)json_object_set_new(part, "service", json_string(service));
     }
@@ -297,24 +305,24 @@ static int store_volume_or_replica(struct offsite_command_context *o, const json
     return has_tried ? CLIENT_FAILED : store_volume(o, volume, part);
 }
 
-/* Returns the index of this cluster's newest backup, or an empty object. */
-static json_t *read_previous_index(struct offsite_command_context *o)
+/* Reads the index of this cluster's newest backup, which is empty if there is none. */
+static int read_previous_index(struct backup_run *run)
 {
+    struct offsite_command_context *o = run->o;
     json_t *backups = NULL;
-    json_t *index = offsite_keep_json_until_exit(o, json_object());
-    (void)offsite_list_snapshots_by_tag(o, OFFSITE_TAG, &backups);
+    run->previous = offsite_keep_json_until_exit(o, json_object());
+    CLIENT_TRY(offsite_list_snapshots_by_tag(o, OFFSITE_TAG, &backups));
     const json_t *newest = offsite_newest_of_cluster(backups, o->cluster_id);
-    if (newest != NULL) {
-        (void)offsite_read_backup_index(o, client_text(newest, "short_id"), &index);
-    }
-    return index;
+    return newest != NULL
+               ? offsite_read_backup_index(o, client_text(newest, "short_id"), &run->previous)
+               : CLIENT_OK;
 }
 
 /* Returns the part that the previous backup has of this volume, or NULL. */
 static json_t *volume_part_in_previous_backup(struct backup_run *run, const json_t *volume)
 {
     if (run->previous == NULL) {
-        run->previous = read_previous_index(run->o);
+        (void)read_previous_index(run);
     }
     json_t *part =
         json_object_get(json_object_get(run->previous, "volumes"), client_text(volume, "name"));
@@ -511,8 +519,12 @@ static const char *add_part_tags(struct offsite_command_context *o, const char *
 static int store_main_snapshot(struct backup_run *run, const char **ret_id)
 {
     struct offsite_command_context *o = run->o;
-    const char *tags = offsite_sprintf(o, OFFSITE_TAG ",cluster:%s%s%s", o->cluster_id, run->holds,
-                                       run->failed[0] != '\0' ? ",incomplete" : "");
+    const char *tags =
+        offsite_sprintf(o, OFFSITE_TAG ",cluster:%s%s%s", o->cluster_id, run->holds,
+                        run->failed[0] != '\0' || o->partial != NULL ? ",incomplete" : "");
+    if (o->partial != NULL) {
+        tags = offsite_sprintf(o, "%s," OFFSITE_PARTIAL_TAG "%s", tags, o->partial->owner);
+    }
     tags = add_part_tags(o, tags, json_object_get(run->index, "volumes"));
     tags = add_part_tags(o, tags, json_object_get(run->index, "logs"));
     json_t *volumes = json_object_get(run->index, "volumes");
@@ -535,10 +547,12 @@ static int store_main_snapshot(struct backup_run *run, const char **ret_id)
     if (json_dump_file(run->index, offsite_sprintf(o, "%s/index.json", run->stage), 0) != 0) {
         return cli_backup_unwritten(o->client, run->stage, strerrordesc_np(errno));
     }
-    offsite_print("Uploading the state, streams, release archives and images");
+    if (o->partial == NULL) {
+        offsite_print("Uploading the state, streams, release archives and images");
+    }
     return offsite_run_restic_backup(
         o, OFFSITE_ARGS("backup", "--json", "--quiet", "--tag", tags, "."), run->stage,
-        "uploading the state", ret_id);
+        o->partial == NULL ? "uploading the state" : NULL, ret_id);
 }
 
 static int stage_cluster_state_snapshot(struct backup_run *run)
@@ -557,6 +571,16 @@ static int stage_cluster_state_snapshot(struct backup_run *run)
     if (code != CLIENT_OK || archive_backup_count_missing(state) > 0) {
         run->failed = ", a data group or a release archive";
     }
+    return CLIENT_OK;
+}
+
+/* The newest backup thus has the newest data of all volumes, also if it is partial. */
+static int take_over_previous_parts(struct backup_run *run)
+{
+    CLIENT_TRY(read_previous_index(run));
+    (void)json_object_set(run->index, "partial", json_true());
+    (void)json_object_update(json_object_get(run->index, "volumes"),
+                             json_object_get(run->previous, "volumes"));
     return CLIENT_OK;
 }
 
@@ -604,10 +628,11 @@ static int take_backup(struct backup_run *run)
     (void)json_object_set(run->index, "gateways", read_gateway_addresses(o, members));
     /* The state is saved first. A message that is acknowledged meanwhile is then delivered again
      * after a restore, instead of missing from both the stream and the database. */
-    CLIENT_TRY(stage_cluster_state_snapshot(run));
+    CLIENT_TRY(o->partial == NULL ? stage_cluster_state_snapshot(run)
+                                  : take_over_previous_parts(run));
     CLIENT_TRY(back_up_volumes(run, json_object_get(known, "volumes")));
     CLIENT_TRY(back_up_volumes(run, json_object_get(known, CLI_ANONYMOUS_VOLUMES)));
-    if (o->options->logs || json_member_is_true(o->repository, "logs")) {
+    if (o->partial == NULL && (o->options->logs || json_member_is_true(o->repository, "logs"))) {
         back_up_logs_of_all_nodes(run, members);
     }
     CLIENT_TRY(store_main_snapshot(run, &id));
@@ -618,7 +643,7 @@ static int take_backup(struct backup_run *run)
                            "backup %s is incomplete: it has no new copy of %s", id,
                            run->failed + 2);
     }
-    offsite_print("Backup %s is complete.", id);
+    offsite_print("Backup %s is complete%s.", id, o->partial != NULL ? " for your volumes" : "");
     return offsite_delete_old_backups(o, run->index, id);
 }
 

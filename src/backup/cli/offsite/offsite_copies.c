@@ -3,7 +3,8 @@
  *
  * Invariants:
  *   1. After a change to an off-site repository, each copy stays until its retention ends.
- *   2. Backups expire early only if no other node has space, and if that can make enough space. */
+ *   2. Backups expire early only if no other node has space, and if that can make enough space.
+ *      They never expire early for a partial backup. */
 #include "offsite/offsite.h"
 
 #include "client/client_origin.h"
@@ -45,12 +46,19 @@ const char *offsite_copies_sftp_option(struct offsite_command_context *o)
                            repository_id(o));
 }
 
-const char *offsite_where(struct offsite_command_context *o)
+/* Returns the node or the location of the repository, as the volumes' records name it. */
+static const char *recorded_place(struct offsite_command_context *o)
 {
     char location[BACKUP_LOCATION_MAX];
     backup_location_redact(bytes_of_str(client_text(o->repository, "repository")), location);
     return offsite_sprintf(
         o, "%s", offsite_is_cluster_location(o) ? client_text(o->repository, "node") : location);
+}
+
+const char *offsite_where(struct offsite_command_context *o)
+{
+    return o->is_confined && !offsite_is_cluster_location(o) ? "off-site storage"
+                                                             : recorded_place(o);
 }
 
 /* ---- the nodes' repositories ----------------------------------------------------------------- */
@@ -187,7 +195,8 @@ static uint64_t time_of_wanted_data(struct offsite_command_context *o,
                    ? time_ms
                    : 0;
     }
-    if (json_object_get(search->failed_runs, offsite_tag_value(backup, OFFSITE_RUN_TAG)) != NULL) {
+    if (json_object_get(search->failed_runs, offsite_tag_value(backup, OFFSITE_RUN_TAG)) != NULL ||
+        (search->count == 0 && offsite_is_partial(backup))) {
         return 0;
     }
     const bool has_volume_tags =
@@ -260,7 +269,7 @@ static int reject_superseded_backup(struct offsite_command_context *o, const cha
     json_t *listing = NULL;
     CLIENT_TRY(offsite_api_get_json(o, CLI_VOLUMES, &listing));
     JSON_IN_FOREACH (volume, json_object_get(listing, "volumes")) {
-        if (cli_fleet_field_is(json_object_get(volume, "backup"), "where", offsite_where(o))) {
+        if (cli_fleet_field_is(json_object_get(volume, "backup"), "where", recorded_place(o))) {
             (void)client_fail(o->client, CLIENT_FAILED,
                               "the newest backup is unavailable, because %s cannot be read",
                               offsite_where(o));
@@ -277,7 +286,7 @@ int offsite_select_backup(struct offsite_command_context *o, const char *own_clu
     json_t *status = NULL;
     if ((copies_password(o)[0] == '\0' && json_array_size(o->earlier) == 0) ||
         (o->options->cluster != NULL && !offsite_is_cluster_location(o))) {
-        return offsite_choose_backup(o, own_cluster, ret_id);
+        return offsite_choose_backup(o, own_cluster, count == 0, ret_id);
     }
     if (o->options->cluster != NULL ||
         (o->options->backup != NULL && strlen(o->options->backup) < OFFSITE_ID_LEN)) {
@@ -407,8 +416,14 @@ static bool is_host_of(struct copy_placement placement, uint64_t id)
     return id == placement.first || id == placement.second;
 }
 
-/* Adds the object "volumes" to each host that gets a backup. A repository without volumes gets one
- * too, so that its old backups expire. */
+static bool is_to_be_stored(const struct offsite_command_context *o, const json_t *volume)
+{
+    return o->partial == NULL ||
+           json_object_get(o->partial->volumes, client_text(volume, "name")) != NULL;
+}
+
+/* Adds the object "volumes" to each host that gets a backup. Unless the backup is partial, a
+ * repository without volumes gets one too, so that its old backups expire. */
 static int assign_volumes(struct offsite_command_context *o, json_t *hosts)
 {
     static const char *const LISTS[] = {"volumes", CLI_ANONYMOUS_VOLUMES};
@@ -428,15 +443,17 @@ static int assign_volumes(struct offsite_command_context *o, json_t *hosts)
         (void)json_object_del(host, "volumes");
         for (size_t k = 0; k < COUNT_OF(LISTS); k++) {
             JSON_IN_FOREACH (volume, json_object_get(volumes, LISTS[k])) {
-                if (is_host_of(
+                if (is_to_be_stored(o, volume) &&
+                    is_host_of(
                         place_volume(hosts, json_object_get(nodes, "nodes"), volume, wants_two),
                         client_number(host, "id"))) {
                     (void)json_object_set(names, client_text(volume, "name"), json_true());
                 }
             }
         }
-        if (json_object_size(names) > 0 || json_member_is_true(host, "exists") ||
-            (!is_any_used && i + 1 == json_array_size(hosts))) {
+        const bool is_due = json_member_is_true(host, "exists") ||
+                            (!is_any_used && i + 1 == json_array_size(hosts));
+        if (json_object_size(names) > 0 || (is_due && o->partial == NULL)) {
             (void)json_object_set(host, "volumes", names);
             is_any_used = true;
         }
@@ -535,7 +552,7 @@ static int back_up_within_budget(struct offsite_command_context *o, json_t *host
             return CLIENT_OK;
         }
         const uint64_t stored_bytes = client_number(request_of_host(o, host, "prepare"), "bytes");
-        if (stored_bytes <= client_number(full, "lacking_bytes") ||
+        if (o->partial != NULL || stored_bytes <= client_number(full, "lacking_bytes") ||
             run_on_host(o, host, expire_older_half, NULL) != CLIENT_OK) {
             return client_fail(o->client, volume_count > 0 ? CLIENT_FAILED : CLIENT_OK,
                                "%s has no disk space for another backup: free some space there, or "
@@ -574,7 +591,7 @@ static int fail_backup_to_nodes(struct offsite_command_context *o, const char *f
     (void)offsite_api_get_json(o, CLI_VOLUMES, &volumes);
     JSON_IN_FOREACH (volume, json_object_get(volumes, "volumes")) {
         const json_t *backup = json_object_get(volume, "backup");
-        if (cli_fleet_time_field(backup, "time") < started_ms &&
+        if (is_to_be_stored(o, volume) && cli_fleet_time_field(backup, "time") < started_ms &&
             !cli_fleet_field_is(backup, "state", "skipped")) {
             missing = offsite_sprintf(o, "%s%s volume %s", missing,
                                       missing[0] != '\0' ? "," : "; there is no new copy of",
@@ -657,7 +674,7 @@ int offsite_back_up_to_location(struct offsite_command_context *o)
     }
     const int code = offsite_is_cluster_location(o) ? back_up_to_nodes(o) : offsite_backup(o);
     if (code == CLIENT_OK && !offsite_is_cluster_location(o) && copies_password(o)[0] != '\0' &&
-        client_number(o->repository, "keep") > 0) {
+        client_number(o->repository, "keep") > 0 && o->partial == NULL) {
         (void)expire_copies(o); /* the next backup tries again */
     }
     if (lock >= 0) {
@@ -751,7 +768,7 @@ void offsite_record_backup(struct offsite_command_context *o, const json_t *inde
         offsite_put_record(
             o, "backup", json_object_iter_key(at),
             json_pack("{s:s,s:s,s:s,s:I,s:b,s:b}", "time", client_text(part, "time"), "id", id,
-                      "where", offsite_where(o), "node_id",
+                      "where", recorded_place(o), "node_id",
                       (json_int_t)client_number(o->repository, "node_id"), "consistent",
                       !json_is_false(json_object_get(part, "consistent")), "short_of_space",
                       json_member_is_true(o->repository, "is_short_of_space")));

@@ -4,6 +4,7 @@
 #include "cli_common/cli_progress.h"
 #include "file/file.h"
 #include "file/file_replace.h"
+#include "fleet_cli/cli_volume.h"
 #include "loop/loop.h"
 #include "mem/mem.h"
 #include "process/program.h"
@@ -123,11 +124,15 @@ void offsite_allow_stale_reads(struct offsite_command_context *o)
 
 int offsite_api_get_json(struct offsite_command_context *o, const char *target, json_t **ret_json)
 {
+    const bool is_filtered = o->filter_volumes != NULL && strcmp(target, CLI_VOLUMES) == 0;
     if (o->reads_stale) {
         target = offsite_sprintf(o, "%s%cstale", target, strchr(target, '?') != NULL ? '&' : '?');
     }
     CLIENT_TRY(client_json(o->client, bytes_of_str(target), ret_json));
     (void)offsite_keep_json_until_exit(o, *ret_json);
+    if (is_filtered) {
+        o->filter_volumes(o, *ret_json);
+    }
     return CLIENT_OK;
 }
 
@@ -136,6 +141,7 @@ int offsite_api_get_json(struct offsite_command_context *o, const char *target, 
 pid_t offsite_spawn_child(const struct offsite_command_context *o,
                           const struct offsite_child_process_spec *child)
 {
+    const bool is_restic = strcmp(child->argv[0], "restic") == 0;
     const struct program_options options = {
         .argv = child->argv,
         .path = strcmp(child->argv[0], "flotilla") == 0 ? "/proc/self/exe" : NULL,
@@ -144,7 +150,9 @@ pid_t offsite_spawn_child(const struct offsite_command_context *o,
         .owner_of = child->owner_of,
         .input = child->input != 0 ? child->input : PROGRAM_DEV_NULL,
         .output = child->output != 0 ? child->output : PROGRAM_DEV_NULL,
-        .has_low_priority = strcmp(child->argv[0], "restic") == 0 && !child->is_urgent,
+        /* The errors of restic and ssh name the location. */
+        .errors = is_restic && o->is_confined ? PROGRAM_DEV_NULL : PROGRAM_INHERIT,
+        .has_low_priority = is_restic && !child->is_urgent,
         .parent_death_signal = SIGINT,
         .inherits_descriptors = true};
     struct err_note note = {{0}};

@@ -21,7 +21,8 @@ enum {
 
 static int fail_restic(const struct offsite_command_context *o, const char *action)
 {
-    return client_fail(o->client, CLIENT_FAILED, "restic could not %s", action);
+    return client_fail(o->client, CLIENT_FAILED, "restic could not %s%s", action,
+                       o->is_confined ? "; only an administrator's command shows the cause" : "");
 }
 
 static int make_pipe(const struct offsite_command_context *o, int ends[2])
@@ -231,6 +232,19 @@ const char *offsite_cluster_of(const json_t *snapshot)
     return offsite_tag_value(snapshot, "cluster:");
 }
 
+bool offsite_is_partial(const json_t *snapshot)
+{
+    return offsite_tag_value(snapshot, OFFSITE_PARTIAL_TAG)[0] != '\0';
+}
+
+const char *offsite_completeness_of(const json_t *snapshot)
+{
+    if (offsite_is_partial(snapshot)) {
+        return "partial";
+    }
+    return offsite_has_tag(snapshot, "incomplete") ? "incomplete" : "complete";
+}
+
 bool offsite_belongs_to(const json_t *snapshot, const char *cluster)
 {
     return strcmp(offsite_cluster_of(snapshot), cluster) == 0 ||
@@ -398,6 +412,9 @@ static bool has_several_clusters(const json_t *backups)
 
 static int fail_listing_clusters_to_choose(struct offsite_command_context *o, const json_t *backups)
 {
+    if (o->is_confined) {
+        return CLIENT_FAILED;
+    }
     JSON_IN_FOREACH (backup, backups) {
         const char *cluster = current_owner(backup);
         if (offsite_newest_of_cluster(backups, cluster) == backup) {
@@ -410,7 +427,7 @@ static int fail_listing_clusters_to_choose(struct offsite_command_context *o, co
 }
 
 int offsite_choose_backup(struct offsite_command_context *o, const char *own_cluster,
-                          const char **ret_id)
+                          bool needs_state, const char **ret_id)
 {
     const char *cluster = o->options->cluster != NULL ? o->options->cluster : own_cluster;
     json_t *backups = NULL;
@@ -422,6 +439,11 @@ int offsite_choose_backup(struct offsite_command_context *o, const char *own_clu
                                               "and cannot be combined with --cluster");
     }
     CLIENT_TRY(offsite_list_snapshots_by_tag(o, OFFSITE_TAG, &backups));
+    for (size_t i = json_array_size(backups); needs_state && i > 0; i--) {
+        if (offsite_is_partial(json_array_get(backups, i - 1))) {
+            (void)json_array_remove(backups, i - 1);
+        }
+    }
     const json_t *newest = json_array_get(backups, 0);
     if (newest == NULL) {
         return client_next(client_fail(o->client, CLIENT_FAILED, "the repository has no backup"),
@@ -469,9 +491,19 @@ const char *offsite_find_state_snapshot_file(struct offsite_command_context *o)
     return path;
 }
 
+int offsite_require_state(const struct offsite_command_context *o, const json_t *index)
+{
+    return !json_member_is_true(index, "partial")
+               ? CLIENT_OK
+               : client_fail(o->client, CLIENT_FAILED,
+                             "backup %s is partial, and has only volumes: choose another one",
+                             client_text(index, "id"));
+}
+
 int offsite_download_cluster_state(struct offsite_command_context *o, const json_t *index,
                                    const char **ret_path)
 {
+    CLIENT_TRY(offsite_require_state(o, index));
     const char *target = offsite_sprintf(o, "%s/main", o->dir);
     struct offsite_child_process_spec restic =
         offsite_restic_child_spec(o, OFFSITE_ARGS("restore", "--quiet", "--no-lock", "--target",

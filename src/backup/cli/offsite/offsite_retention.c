@@ -99,6 +99,7 @@ static struct retention_backup *read_backups(struct offsite_command_context *o,
             .id = text_of(snapshot, "short_id"),
             .time_ms = cli_fleet_time_field(snapshot, "time"),
             .is_own = cluster == NULL || offsite_belongs_to(snapshot, cluster),
+            .owner = bytes_of_str(offsite_tag_value(snapshot, OFFSITE_PARTIAL_TAG)),
             .is_complete = !offsite_has_tag(snapshot, "incomplete")};
         backup->parts = read_tags(o, snapshot, BYTES_LITERAL("part:"), &backup->part_count);
         read_holds(o, snapshot, backup);

@@ -5,6 +5,7 @@
  * command has stopped (restore_recovery.h). */
 #include "volume_restore/volume_restore.h"
 
+#include "backup_grant/backup_grant.h"
 #include "cli_common/cli_project.h"
 #include "cluster_cli/cluster_cli.h"
 #include "fleet_cli/cli_volume.h"
@@ -422,6 +423,7 @@ int volume_restore_verb(struct offsite_command_context *o)
         return cli_usage(o->work->call, "--at needs a database, and cannot be combined with "
                                         "--backup, --cluster or --as");
     }
+    CLIENT_TRY(backup_grant_hide_other_projects(o));
     CLIENT_TRY(restore_plan_init(o, &plan));
     if (options->stream != NULL || options->secret != NULL) {
         return options->stream != NULL ? restore_stream(&plan) : restore_secret(&plan);
@@ -520,6 +522,7 @@ static int undo_restore(struct offsite_command_context *o)
 {
     struct restore_plan plan;
     const json_t *chosen = NULL;
+    CLIENT_TRY(backup_grant_hide_other_projects(o));
     CLIENT_TRY(restore_plan_init(o, &plan));
     CLIENT_TRY(find_kept_data(&plan, o->args[0], &chosen));
     JSON_IN_FOREACH (kept, json_object_get(plan.volumes, CLI_KEPT_VOLUMES)) {

@@ -61,6 +61,15 @@ static bool count_backup(const struct retention *r, struct period_count *count, 
     return is_last_of_period && count->periods <= r->keep;
 }
 
+static uint64_t count_newer_of_same_owner(const struct retention *r, size_t position)
+{
+    uint64_t count = 0;
+    for (size_t i = 0; i < position; i++) {
+        count += r->backups[i].is_own && bytes_eq(r->backups[i].owner, r->backups[position].owner);
+    }
+    return count;
+}
+
 static void select_by_periods(struct retention *r)
 {
     struct period_count complete = {0};
@@ -77,6 +86,9 @@ static void select_by_periods(struct retention *r)
         struct retention_backup *backup = &r->backups[i];
         if (!backup->is_own) {
             backup->is_kept = true;
+        } else if (backup->owner.len > 0) {
+            backup->is_kept =
+                count_newer_of_same_owner(r, i) < newest && complete.periods < r->keep;
         } else if (backup->is_complete) {
             backup->is_kept =
                 count_backup(r, &complete, backup->time_ms) || complete.backups <= newest;

@@ -5,6 +5,7 @@
  *   - the newest N complete backups, and the last complete backup of each of N periods, so that
  *     retries and extra backups do not shorten the history;
  *   - the last incomplete backup of each of N periods, unless it is older than all of those;
+ *   - the newest N partial backups of each owner, unless they are older than all of those periods;
  *   - the newest backup of each volume that has passed verification;
  *   - for RETENTION_HOLD_MS, the last backup before a dump shrank, and the last dump of a service
  *     that is stopped;
@@ -42,7 +43,8 @@ struct retention_hold {
 struct retention_backup {
     struct bytes id;
     clk_ms time_ms;
-    bool is_own; /* false for a backup of another cluster */
+    struct bytes owner; /* of a partial backup, which is never complete; otherwise empty */
+    bool is_own;        /* false for a backup of another cluster */
     bool is_complete;
     bool is_kept; /* the result of retention_select */
     const struct bytes *parts;

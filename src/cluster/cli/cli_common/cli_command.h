@@ -30,6 +30,9 @@ struct cli_view {
     /* The entries of /v1/fleet/services of all projects, or NULL. For commands about routes and
      * hosts, each entry also has its "routes". */
     json_t *services;
+    /* For a command that runs with more permissions than its caller has: cli_fetch_services lists
+     * only the services whose project is a key of this object. Borrowed; NULL for all. */
+    const json_t *visible_projects;
 };
 
 /* The operations that need the tables of all subsystems. The main program implements them. */

@@ -30,6 +30,17 @@ const char *cli_keep_text(const struct cli_work *work, struct bytes text)
     return copy;
 }
 
+static void keep_visible_services(const struct cli_view *view, json_t *services)
+{
+    const json_t *visible = view != NULL ? view->visible_projects : NULL;
+    for (size_t i = json_array_size(services); visible != NULL && i > 0; i--) {
+        const char *project = client_text(json_array_get(services, i - 1), "project");
+        if (json_object_get(visible, project) == NULL) {
+            (void)json_array_remove(services, i - 1);
+        }
+    }
+}
+
 int cli_fetch_services(const struct cli_work *work, bool stale, bool is_optional,
                        json_t **ret_answer)
 {
@@ -41,6 +52,7 @@ int cli_fetch_services(const struct cli_work *work, bool stale, bool is_optional
         /* The reason of a release may quote output with NUL bytes. */
         *ret_answer =
             json_loadb((const char *)reply.body.data, reply.body.len, JSON_ALLOW_NUL, NULL);
+        keep_visible_services(work->call->view, json_object_get(*ret_answer, "services"));
     } else if (code == CLIENT_OK && !(is_optional && (stale || reply.status < 500))) {
         code = client_refused(&work->client, &reply);
     }

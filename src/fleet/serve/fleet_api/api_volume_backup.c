@@ -72,7 +72,11 @@ enum err api_fleet_render_volume_backup(const struct api_fleet_render_params *pa
         json_out_field_object(out, "verification");
         render_time_and_id(out, &verified);
         json_out_field_bytes(out, "result", verified.result);
-        json_out_field_bytes(out, "detail", verified.detail);
+        /* The cause of a failure may name the off-site repository too. */
+        json_out_field_bytes(out, "detail",
+                             page->is_confined && !bytes_eq_str(verified.result, "passed")
+                                 ? BYTES_LITERAL("flotilla backups verify shows the cause.")
+                                 : verified.detail);
         json_out_object_end(out);
     }
     if (archived.time_ms > 0) {

@@ -416,6 +416,31 @@ static void a_lower_number_of_newest_backups_spares_the_earlier_periods(void **s
     }
 }
 
+static void partial_backups_displace_only_those_of_their_owner(void **state)
+{
+    (void)state;
+    /* Newest first. A letter is the owner of a partial backup; "!" is incomplete, "." complete. */
+    static const char KINDS[] = "aaab!..b";
+    static const char KEPT[] = "11011110";
+    struct retention_backup backups[sizeof(KINDS) - 1];
+    for (size_t i = 0; i < COUNT_OF(backups); i++) {
+        backups[i] = (struct retention_backup){.id = bytes_of(&"01234567"[i], 1),
+                                               .time_ms = BEGIN_MS - (i < 6 ? i + 1 : i * DAY_MS),
+                                               .owner = bytes_of(&KINDS[i], KINDS[i] >= 'a'),
+                                               .is_own = true,
+                                               .is_complete = KINDS[i] == '.'};
+    }
+    struct retention retention = {.schedule = BYTES_LITERAL("@daily"),
+                                  .keep = 2,
+                                  .now_ms = BEGIN_MS,
+                                  .backups = backups,
+                                  .count = COUNT_OF(backups)};
+    retention_select(&retention);
+    for (size_t i = 0; i < COUNT_OF(backups); i++) {
+        assert_int_equal(backups[i].is_kept, KEPT[i] == '1');
+    }
+}
+
 static void a_part_that_no_backup_names_stays_for_a_week(void **state)
 {
     (void)state;
@@ -431,6 +456,7 @@ int main(void)
         cmocka_unit_test(no_promised_restore_point_disappears_in_years),
         cmocka_unit_test(superseded_copies_expire_as_their_successors_accumulate),
         cmocka_unit_test(a_lower_number_of_newest_backups_spares_the_earlier_periods),
+        cmocka_unit_test(partial_backups_displace_only_those_of_their_owner),
         cmocka_unit_test(a_part_that_no_backup_names_stays_for_a_week),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
