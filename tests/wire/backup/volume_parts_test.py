@@ -66,8 +66,8 @@ def machine() -> Iterator[Site]:
         yield site
 
 
-def serve(site: Site, name: str, backup: Mapping[str, object], run: str = "exec sleep 9999") -> None:
-    deploy(site, name=name, listen="none", volumes=[name], run=run, **({"backup": backup} if backup else {}))
+def serve(site: Site, name: str, backup: Mapping[str, object], run: str = "exec sleep 9999", **keys: object) -> None:
+    deploy(site, name=name, listen="none", volumes=[name], run=run, **keys, **({"backup": backup} if backup else {}))
 
 
 def in_volume(site: Site, name: str, command: str) -> str:
@@ -119,6 +119,10 @@ def a_restore_brings_back_dumps_files_and_busy_sqlite_databases() -> None:
         serve(site, "odd", {"dump": 'echo loaded', "restore": 'cd "$VOLUME_ODD" && test -z "$(ls)" && cat >rows && '
                                                               'echo new | tee secret.key >same && yes | head -1'})
         fill(site, "odd", "echo torn >rows; echo kept >upload; echo saved >secret.key; echo new >same")
+        serve(site, "vault", {"dump": "echo loaded", "restore": 'cd "$VOLUME_VAULT" && cat keys/master.key - >sealed'},
+              'cd "$VOLUME_VAULT"; mkdir -p keys; test -e keys/master.key || echo generated >keys/master.key; exec sleep 9999',
+              health={"ready": {"run": 'test -s "$VOLUME_VAULT/keys/master.key"'}})
+        fill(site, "vault", "echo saved >keys/master.key")
         serve(site, "bank", {}, f"exec /usr/bin/python3 -c '{BANK}'")
         wait_until("the accounts exist", lambda: "filled" in in_volume(site, "bank", "ls"), 60, 0.1)
         before = in_volume(site, "shop", f"{listing}; md5sum media/large key")
@@ -130,13 +134,15 @@ def a_restore_brings_back_dumps_files_and_busy_sqlite_databases() -> None:
         wait_until("the writes have ended", lambda: "calm" in in_volume(site, "bank", "ls"), 60, 0.1)
         check(in_volume(site, "bank", "find . -printf '%U\\n' | sort -u | wc -l") == "1\n", "a journal has another owner")
         fill(site, "shop", "rm -r media db key")
-        expect(site.flotilla(f"offsite restore-volume {KEY} shop odd bank 2>&1"), "saved versions were not restored: rows. ")
+        expect(site.flotilla(f"offsite restore-volume {KEY} shop odd vault bank 2>&1"), "saved versions were not restored: rows. ",
+               "volume odd: the saved secret.key has replaced")
 
         check(query(site, "shop", "db", "select n from orders") == "42", "the dump was not loaded")
         after = in_volume(site, "shop", f"{listing}; md5sum media/large key")
         check(after == before, f"{before}\nbecame\n{after}")
         check(in_volume(site, "odd", "cat rows upload") == "loaded\nkept\n", "a file has replaced the loaded data, or is missing")
         check(in_volume(site, "odd", "cat secret.key") == "saved\n", "a generated key has replaced the saved key")
+        check(in_volume(site, "vault", "cat keys/master.key sealed") == "saved\nsaved\nloaded\n", "the dump was loaded with another key")
         for database in "wal", "delete":
             found = query(site, "bank", database, "pragma integrity_check; select count(*), sum(balance), max(balance) > 0 from accounts")
             check(found == "ok\n5000|0|1", f"{database}: {found}")

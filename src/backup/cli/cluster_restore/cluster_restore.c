@@ -365,9 +365,12 @@ static bool is_part_needed(const struct cluster_restore *r, const json_t *part)
 static int replace_volume(struct offsite_command_context *o, const char *name, json_t *part,
                           const char *node)
 {
-    return offsite_replace_volumes(o,
-                                   offsite_keep_json_until_exit(o, json_pack("{s:O}", name, part)),
-                                   offsite_keep_json_until_exit(o, json_pack("{s:s}", name, node)));
+    json_t *targets =
+        offsite_keep_json_until_exit(o, json_pack("{s:{s:O,s:s,s:s}}", name, "part", part, "node",
+                                                  node, "service", client_text(part, "service")));
+    bool may_be_mixed = false;
+    return offsite_switch_volumes(o, targets, offsite_stage_with_saved_keys(o, targets),
+                                  &may_be_mixed);
 }
 
 /* Without --backup, a database gets its last archived commits. A broken archive must not prevent

@@ -370,9 +370,14 @@ int offsite_fetch_path(struct offsite_command_context *o, const char *label, con
 const json_t *offsite_files_of(const json_t *part);
 /* Returns the part from which a restore creates the new directory, or NULL for an empty one. */
 const json_t *offsite_files_before_load(const json_t *part);
-/* Adds the remaining files of `part` to that directory, after the dump's loader has stopped. */
+/* Adds the remaining files of `part` to that directory, after the dump's loader has stopped. Notes
+ * the generated keys that it has replaced in `part`. */
 int offsite_add_files_after_load(struct offsite_command_context *o, const char *label,
                                  const json_t *part, uint32_t node, const char *directory);
+
+/* Like offsite_stage_volumes. If a loader has generated a key that differs from the saved one, the
+ * loaded data may depend on it, so the dumps are loaded again with the saved keys in place. */
+int offsite_stage_with_saved_keys(struct offsite_command_context *o, json_t *targets);
 
 /* ---- offsite_dump.c -------------------------------------------------------------------------- */
 

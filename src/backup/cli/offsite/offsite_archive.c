@@ -26,6 +26,10 @@
 #include <unistd.h>
 
 #define PROGRESS_EVERY CLK_S(5)
+/* Fields that exist only during a restore. */
+#define REPLACED_KEYS    "replaced_keys"    /* of the files beside a dump: the keys that differed */
+#define KEYS_BEFORE_LOAD "keys_before_load" /* of a dump: those files, with ONLY_KEYS */
+#define ONLY_KEYS        "only_keys"        /* the paths to which a part is restricted */
 
 enum {
     PADDING_BYTES = 512 * 1024 + 1,
@@ -56,7 +60,8 @@ struct archive_relay {
     bool is_link_pass; /* true while the contents of those files are fetched */
     uint32_t checksum; /* of the last content that was read */
     json_t *loaded;    /* the checksum of each file that exists after the load of a dump, by path */
-    json_t *conflicts; /* for each of those that differs in the backup: true if it is a key */
+    json_t *conflicts; /* those that differ in the backup, except the keys */
+    json_t *keys;      /* the keys that differ */
 };
 
 static enum err read_input(void *self, uint8_t *dest, size_t max, size_t *ret_len)
@@ -362,9 +367,38 @@ int offsite_fetch_path(struct offsite_command_context *o, const char *label, con
                                          : CLIENT_OK;
 }
 
+static bool leads_to_key(const struct archive_relay *r, const char *directory)
+{
+    const size_t len = strlen(directory);
+    OFFSITE_FOREACH_KEY (at, r->keys) {
+        const char *key = json_object_iter_key(at);
+        if (len == 0 || (strncmp(key, directory, len) == 0 && key[len] == '/')) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* The directories above a key pass too, so that they get their saved owners and modes. */
+static enum err pass_saved_key(struct archive_relay *r)
+{
+    const struct tar_header *member = &r->tar.member;
+    if (member->type == TAR_PAX_GLOBAL) {
+        return read_content(r, false);
+    }
+    const char *path = relative_path(member->name);
+    return copy_member(r, member->type == TAR_DIRECTORY ? leads_to_key(r, path)
+                                                        : json_object_get(r->keys, path) != NULL);
+}
+
 int offsite_fetch_part(struct offsite_command_context *o, const char *label, const json_t *part,
                        int to)
 {
+    if (json_object_get(part, ONLY_KEYS) != NULL) {
+        struct archive_relay r = {
+            {relay_archive}, pass_saved_key, o, label, .keys = json_object_get(part, ONLY_KEYS)};
+        return offsite_fetch_stream(o, label, part, &r.filter, to);
+    }
     if (offsite_is_replay(part)) {
         return offsite_fetch_replay(o, label, part, to);
     }
@@ -381,7 +415,9 @@ const json_t *offsite_files_of(const json_t *part)
 const json_t *offsite_files_before_load(const json_t *part)
 {
     const json_t *files = offsite_files_of(part);
-    return files == part || json_is_true(json_object_get(files, "before_load")) ? files : NULL;
+    return files == part || json_is_true(json_object_get(files, "before_load"))
+               ? files
+               : json_object_get(part, KEYS_BEFORE_LOAD);
 }
 
 /* ---- adding files to a loaded dump ----------------------------------------------------------- */
@@ -406,22 +442,11 @@ static enum err compare_saved_member(struct archive_relay *r)
     const char *path = relative_path(member->name);
     const json_t *loaded = json_object_get(r->loaded, path);
     if (member->type == TAR_FILE && loaded != NULL && json_integer_value(loaded) != r->checksum) {
-        (void)json_object_set_new_nocheck(
-            r->conflicts, path, json_boolean(key_file_matches(bytes_of_str(path), member->size)));
+        (void)json_object_set_nocheck(
+            key_file_matches(bytes_of_str(path), member->size) ? r->keys : r->conflicts, path,
+            json_true());
     }
     return ERR_OK;
-}
-
-/* Directories pass too, because the node would otherwise reset the mode of the top one. */
-static enum err pass_saved_key(struct archive_relay *r)
-{
-    const struct tar_header *member = &r->tar.member;
-    if (member->type == TAR_PAX_GLOBAL) {
-        return read_content(r, false);
-    }
-    return copy_member(
-        r, member->type == TAR_DIRECTORY ||
-               json_is_true(json_object_get(r->conflicts, relative_path(member->name))));
 }
 
 static int list_loaded_files(struct archive_relay r, uint32_t node, const char *directory)
@@ -457,8 +482,7 @@ static void warn_of_kept_files(const struct archive_relay *r)
     for (int pass = 0; pass < 2; pass++) {
         OFFSITE_FOREACH_KEY (at, r->conflicts) {
             const char *path = json_object_iter_key(at);
-            if (json_is_false(json_object_iter_value(at)) &&
-                (strchr(path, '/') == NULL) == (pass == 0) && count++ < KEPT_FILES_NAMED) {
+            if ((strchr(path, '/') == NULL) == (pass == 0) && count++ < KEPT_FILES_NAMED) {
                 names = offsite_sprintf(r->o, "%s, %s", names, path);
             }
         }
@@ -481,15 +505,7 @@ static int restore_saved_keys(struct archive_relay r, const json_t *files, uint3
                               const char *directory)
 {
     struct tunnel_client *tunnel = NULL;
-    bool has_keys = false;
-    OFFSITE_FOREACH_KEY (at, r.conflicts) {
-        if (json_is_true(json_object_iter_value(at))) {
-            has_keys = true;
-            offsite_print("%s: restoring the saved %s in place of a newly generated one", r.label,
-                          json_object_iter_key(at));
-        }
-    }
-    if (!has_keys) {
+    if (json_object_size(r.keys) == 0) {
         return CLIENT_OK;
     }
     r.pass_member = pass_saved_key;
@@ -513,7 +529,8 @@ int offsite_add_files_after_load(struct offsite_command_context *o, const char *
         o,
         label,
         .loaded = replaces ? NULL : offsite_keep_json_until_exit(o, json_object()),
-        .conflicts = offsite_keep_json_until_exit(o, json_object())};
+        .conflicts = offsite_keep_json_until_exit(o, json_object()),
+        .keys = offsite_keep_json_until_exit(o, json_object())};
     CLIENT_TRY(replaces ? CLIENT_OK : list_loaded_files(r, node, directory));
     if (open_volume_tunnel(o, node, replaces ? "merge" : "fill", directory, &tunnel) != CLIENT_OK) {
         return !is_older_node(o, node)
@@ -526,5 +543,69 @@ int offsite_add_files_after_load(struct offsite_command_context *o, const char *
     }
     CLIENT_TRY(unpack_through(r, files, tunnel));
     warn_of_kept_files(&r);
+    (void)json_object_set(json_object_get(part, "files"), REPLACED_KEYS, r.keys);
     return restore_saved_keys(r, files, node, directory);
+}
+
+static json_t *replaced_keys_of(const json_t *part)
+{
+    return json_object_get(json_object_get(part, "files"), REPLACED_KEYS);
+}
+
+/* Returns false if no key has been replaced. */
+static bool plan_keys_before_load(json_t *targets)
+{
+    bool has_keys = false;
+    OFFSITE_FOREACH_KEY (at, targets) {
+        json_t *part = json_object_get(json_object_iter_value(at), "part");
+        json_t *keys = replaced_keys_of(part);
+        if (json_object_size(keys) > 0) {
+            json_t *only = json_copy(json_object_get(part, "files"));
+            (void)json_object_set(only, ONLY_KEYS, keys);
+            (void)json_object_set_new(part, KEYS_BEFORE_LOAD, only);
+            offsite_print("volume %s: the service has generated a new %s, so the dump is loaded "
+                          "again with the saved one. Set backup.covers to avoid the second load",
+                          json_object_iter_key(at), json_object_iter_key(json_object_iter(keys)));
+            has_keys = true;
+            (void)json_object_del(json_object_get(part, "files"), REPLACED_KEYS);
+        }
+    }
+    return has_keys;
+}
+
+/* Some databases initialize only an empty directory. The first dump that has its keys in place, but
+ * has no result yet, is the one that has failed. Returns false if there is none. */
+static bool drop_keys_of_failed_load(json_t *targets)
+{
+    OFFSITE_FOREACH_KEY (at, targets) {
+        json_t *part = json_object_get(json_object_iter_value(at), "part");
+        if (replaced_keys_of(part) == NULL && json_object_del(part, KEYS_BEFORE_LOAD) == 0) {
+            offsite_print("volume %s: the load with the saved key has failed, so the dump is "
+                          "loaded on an empty volume",
+                          json_object_iter_key(at));
+            return true;
+        }
+    }
+    return false;
+}
+
+int offsite_stage_with_saved_keys(struct offsite_command_context *o, json_t *targets)
+{
+    CLIENT_TRY(offsite_stage_volumes(o, targets));
+    for (bool is_due = plan_keys_before_load(targets);
+         is_due && offsite_stage_volumes(o, targets) != CLIENT_OK;) {
+        CLIENT_TRY(drop_keys_of_failed_load(targets) ? CLIENT_OK : CLIENT_FAILED);
+    }
+    OFFSITE_FOREACH_KEY (at, targets) {
+        json_t *keys = replaced_keys_of(json_object_get(json_object_iter_value(at), "part"));
+        OFFSITE_FOREACH_KEY (key, keys) {
+            (void)client_fail(o->client, CLIENT_OK,
+                              "warning: volume %s: the saved %s has replaced the key with which "
+                              "the dump was loaded. If the database encrypts its files with that "
+                              "key, they are unreadable: get the dump with flotilla backups get "
+                              "--dump, and load it yourself",
+                              json_object_iter_key(at), json_object_iter_key(key));
+        }
+    }
+    return CLIENT_OK;
 }

@@ -375,7 +375,7 @@ static int replace_volumes(const struct restore_plan *plan)
         CLIENT_TRY(
             offsite_remove_member(o, (uint64_t)json_integer_value(json_object_iter_value(at))));
     }
-    CLIENT_TRY(switch_and_start(plan, offsite_stage_volumes(o, plan->targets)));
+    CLIENT_TRY(switch_and_start(plan, offsite_stage_with_saved_keys(o, plan->targets)));
     print_next_steps(plan);
     return CLIENT_OK;
 }

@@ -1,8 +1,8 @@
 /* Tells from its name and size whether a volume's file is a key that a service generates once.
  *
  * A service that loads a dump on an empty volume generates a new key, which does not fit the loaded
- * data. A restore therefore prefers the saved key. Any other file that exists after the load may be
- * part of the loaded database, and must stay. */
+ * data. A restore therefore loads the dump again with the saved key. Any other file that exists
+ * after the load may be part of the loaded database, and must stay. */
 #ifndef KEY_FILE_KEY_FILE_H
 #define KEY_FILE_KEY_FILE_H
 
