@@ -28,20 +28,29 @@ def protections() -> dict[str, Any]:
 
 def a_restore_refuses_a_machine_with_user_data() -> None:
     site.flotilla("secret", "set", "notes/pin", given="4711")
-    site.deploy("notes", listen="none", run="exec sleep 9999", volumes=["notes"], env={"PIN": "secret:notes/pin"},
-                place={"require": ["node=first", "disk=ssd"]},
-                backup={"dump": "echo rows; cat $VOLUME_NOTES/file || true", "restore": "tail -n 1 | grep -v wrecked"})
+    keys: dict[str, Any] = {"listen": "none", "run": "exec sleep 9999", "volumes": ["notes"], "env": {"PIN": "secret:notes/pin"},
+                            "place": {"require": ["node=first", "disk=ssd"]},
+                            "backup": {"dump": "echo rows; cat $VOLUME_NOTES/file || true", "restore": "tail -n 1 | grep -v wrecked"}}
+    site.deploy("memos", **keys)
+    site.deploy("files", project="shop", listen="none", run="exec sleep 9999", volumes=["media"])
     site.deploy("cache", listen="none", run="exec sleep 9999", volumes=["cache"], backup={"skip": True})
-    site.flotilla("exec", "notes", "--", "sh", "-c", "echo saved >$VOLUME_NOTES/file")
+    site.flotilla("exec", "memos", "--", "sh", "-c", "echo saved >$VOLUME_NOTES/file")
     site.operator.sh("cp .config/flotilla/backup-*.key backup.key")
     # Otherwise, the first scheduled backup could run after the manual one, and store a second wrecked dump.
     wait_until("the schedule has taken its first backup", lambda: site.json("offsite", "status")["succeeded"], 120, 0.2)
     expect(site.flotilla("backups", "now"), "is complete")
+    expect(site.flotilla("backups", "check", "backup.key", "--backup", "1", expected=2), "flotilla backups list --key backup.key")
+    site.flotilla("remove", "memos", "--yes")  # The good backup is from before a rename.
+    wait_until("the service is gone", lambda: "memos" not in site.flotilla("ps"), 60, 0.2)
+    site.deploy("notes", **keys)
     site.machines[0].run("flotilla", "cluster", "configure", "public", "false")
     site.wait_healthy()
     site.flotilla("exec", "notes", "--", "sh", "-c", "cd $VOLUME_NOTES; echo wrecked >file")
     site.flotilla("backups", "now")
     expect(site.flotilla("backups", "verify", "notes", expected=1), "volume notes: failed")
+    site.flotilla("exec", "files", "--", "sh", "-c", "echo newer >$VOLUME_MEDIA/file")
+    developer = site.json("context", "export", "--access", "deploy", "--project", "shop")["context"]
+    expect(site.operator.run("env", f"FLOTILLA_CONTEXT={developer}", "flotilla", "backups", "now"), "complete for your volumes")
     before.update(protections())
     expect(restore(site.machines[0].destination, "--yes", expected=1), "needs machines without user data", "nothing was changed")
 
@@ -58,6 +67,7 @@ def a_machine_that_cluster_up_has_made_becomes_the_old_cluster() -> None:
     check(not new.sh("ss -Hltn 'sport = :80 or sport = :443'"), "the restore has made the routes public")
     check(protections() == before, f"{protections()} differs from {before}")
     check(site.flotilla("exec", "notes", "--", "sh", "-c", "cat $VOLUME_NOTES/file; echo $PIN") == "saved\n4711\n", "the data is not back")
+    check(site.flotilla("exec", "files", "--", "sh", "-c", "cat $VOLUME_MEDIA/file") == "newer\n", "the partial backup was not used")
     expect(site.flotilla("exec", "cache", "--", "echo", "running"), "running")
     wait_until("the schedule has taken a backup", lambda: site.json("offsite", "status")["succeeded"], 120, 0.2)
 

@@ -108,17 +108,18 @@ def the_schedule_copies_a_volume_to_both_other_nodes() -> None:
     check(backup_of("rows")["id"] in [row[0] for row in listed], "the backup is not listed")
 
 
-def the_second_copy_of_a_backup_that_has_failed_verification_is_not_used() -> None:
-    def record(result: str) -> None:
-        body = json.dumps({"time": backup_of("rows")["time"], "id": backup_of("rows")["id"], "result": result})
-        stored = rig.ask(node(1).http, "PUT", "/v1/flotilla/offsite/verification/rows", body, node_key())
-        check(stored.status == 200, stored.text())
+def record_verification(result: str) -> None:
+    body = json.dumps({"time": backup_of("rows")["time"], "id": backup_of("rows")["id"], "result": result})
+    stored = rig.ask(node(1).http, "PUT", "/v1/flotilla/offsite/verification/rows", body, node_key())
+    check(stored.status == 200, stored.text())
 
-    record("failed")
+
+def the_second_copy_of_a_backup_that_has_failed_verification_is_not_used() -> None:
+    record_verification("failed")
     try:
         check("no other backup of volume rows is usable" in flotilla("backups", "get", "rows", "row", code=1), "the command has another error")
     finally:
-        record("passed")
+        record_verification("passed")
 
 
 def a_node_accepts_no_file_name_and_no_other_command() -> None:
@@ -183,7 +184,10 @@ def the_copies_outlast_the_schedule() -> None:
 def the_history_and_the_backups_outlast_a_node_with_copies() -> None:
     node(3).kill()
     wait_until("node 3 is unreachable", lambda: [row["state"] for row in node(1).members()] == ["alive", "alive", "unseen"], 120, 0.2)
-    check(flotilla("backups", "get", "rows", "row").startswith("first\n"), "the history is gone")
+    record_verification("failed")
+    output = flotilla("backups", "get", "rows", "row")
+    check(output.startswith("first\n") and "may have the same data as the unreachable backup" in output, output)
+    record_verification("passed")
     flotilla("backups", "now")
     wait_until("the backup is recorded", lambda: backup_of("rows")["node_id"] == 2)
 

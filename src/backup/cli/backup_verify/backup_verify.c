@@ -182,6 +182,9 @@ static int mark_between_backups(struct verification *v, bool has_passed)
     const int lock = open(client_text(v->o.node, "lock_file"), O_RDONLY | O_CLOEXEC);
     (void)flock(lock, LOCK_EX);
     const int code = offsite_mark_verified(&v->o, v->id, v->index, v->name, has_passed);
+    if (!has_passed) {
+        offsite_mark_twins_as_failed(&v->o, v->index, v->name);
+    }
     if (lock >= 0) {
         (void)close(lock);
     }

@@ -13,6 +13,7 @@
 #include "json_in/json_member.h"
 #include "secret_store/secret_store.h"
 #include "token_cache/token_cache_offsite.h"
+#include "volume_restore/volume_restore.h"
 #include "wal_archive/wal_archive.h"
 
 #include <dirent.h>
@@ -362,12 +363,13 @@ static bool is_part_needed(const struct cluster_restore *r, const json_t *part)
             !offsite_is_empty_archive(part));
 }
 
+/* The dump may be from before its service was renamed. */
 static int replace_volume(struct offsite_command_context *o, const char *name, json_t *part,
-                          const char *node)
+                          const json_t *volume, const char *node)
 {
-    json_t *targets =
-        offsite_keep_json_until_exit(o, json_pack("{s:{s:O,s:s,s:s}}", name, "part", part, "node",
-                                                  node, "service", client_text(part, "service")));
+    json_t *targets = offsite_keep_json_until_exit(
+        o, json_pack("{s:{s:O,s:s,s:s*}}", name, "part", part, "node", node, "service",
+                     volume_restore_service_of_dump(o, volume, part)));
     bool may_be_mixed = false;
     return offsite_switch_volumes(o, targets, offsite_stage_with_saved_keys(o, targets),
                                   &may_be_mixed);
@@ -382,16 +384,16 @@ static int restore_newest_data(const struct cluster_restore *r, const char *name
                             json_is_true(json_object_get(r->journal, "avoids_failed"))
                         ? wal_archive_find_newer_part(r->o, volume, part)
                         : NULL;
-    if (newer != NULL && replace_volume(r->o, name, newer, node) == CLIENT_OK) {
+    if (newer != NULL && replace_volume(r->o, name, newer, volume, node) == CLIENT_OK) {
         return CLIENT_OK;
     }
     if (newer != NULL) {
         (void)client_fail(r->o->client, CLIENT_OK,
                           "warning: volume %s gets only its last backup; for later commits, use "
-                          "flotilla backups restore --at",
-                          name);
+                          "%s with --at",
+                          name, offsite_format_verb(r->o, "restore"));
     }
-    return replace_volume(r->o, name, part, node);
+    return replace_volume(r->o, name, part, volume, node);
 }
 
 /* Skips a volume that fails. */
@@ -469,9 +471,10 @@ static int skip_services_missing_anonymous_data(const struct cluster_restore *r,
         }
         if (!is_part_needed(r, part)) {
             (void)client_fail(o->client, CLIENT_OK,
-                              "warning: %s starts without the data in %s; flotilla backups "
-                              "restore can restore that data from the volume %s",
-                              client_text(part, "owner"), client_text(part, "path"), name);
+                              "warning: %s starts without the data in %s; %s "
+                              "can restore that data from the volume %s",
+                              client_text(part, "owner"), client_text(part, "path"),
+                              offsite_format_verb(o, "restore"), name);
         } else if (is_step_done(
                        r, offsite_sprintf(o, "volume %s", offsite_restored_name(o, name, part)))) {
             offsite_explain_anonymous_restore(o, part);
@@ -529,7 +532,7 @@ static int resume_schedule(const struct cluster_restore *r)
             r->o, json_pack("{s:s}", "repository", BACKUP_CLUSTER_LOCATION));
         return offsite_put_schedule(r->o, schedule);
     }
-    offsite_print("No backups are scheduled: run flotilla backups schedule --key FILE.");
+    offsite_print("No backups are scheduled: run %s.", offsite_format_verb(r->o, "schedule"));
     return CLIENT_OK;
 }
 
@@ -686,9 +689,9 @@ static int open_journal(struct cluster_restore *r)
     CLIENT_TRY(read_index(r, id, true));
     offsite_print("Backup %s is from %s.\n"
                   "The restore starts its services and jobs, so the old cluster must be gone. To "
-                  "test a backup, use flotilla backups check.",
-                  client_text(r->index, "id"),
-                  offsite_format_age(o, client_text(r->index, "time")));
+                  "test a backup, use flotilla backups check %s.",
+                  client_text(r->index, "id"), offsite_format_age(o, client_text(r->index, "time")),
+                  o->key_file);
     if (cli_fleet_field_is_truthy(r->index, "failed")) {
         offsite_print("The backup is incomplete: it has no new copy of %s.",
                       client_text(r->index, "failed"));

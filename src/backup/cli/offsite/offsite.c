@@ -31,6 +31,7 @@ static int prepare_and_run(struct offsite_command_context *o, const char *path,
     if (path == NO_REPOSITORY) {
         return body(o);
     }
+    o->key_file = path;
     CLIENT_TRY(offsite_make_temp_dir(o));
     if (body != offsite_init_repository) {
         CLIENT_TRY(offsite_load_repository_file(o, path));

@@ -25,6 +25,7 @@
  *   files        of a dump: the PART with the volume's other files, and "before_load" if the
  *                service file says which those are
  *   project      the volume's owner
+ *   run          the time in OFFSITE_RUN_TAG. Parts of a volume with the same run are *twins*
  *   shrunk_from  {"backup", "bytes", "time"} of an earlier, much larger dump
  *   padded       true for a tar archive with padding (offsite_archive.c)
  *   sqlite       the paths of the SQLite databases that were copied consistently
@@ -135,7 +136,8 @@ struct offsite_command_context {
     /* the positional arguments, without the repository file of a `flotilla offsite` command */
     const char *const *args;
     size_t arg_count;
-    json_t *repository; /* the contents of the repository file */
+    const char *key_file; /* the path of the repository file; NULL on behalf of a node */
+    json_t *repository;   /* the contents of the repository file */
     json_t *node;    /* see struct backup_variables; NULL unless a node has started this command */
     json_t *earlier; /* the former off-site repositories whose retention lasts; may be NULL */
     const json_t *volumes; /* the cluster's volumes, with their last verifications; may be NULL */
@@ -185,6 +187,8 @@ void offsite_print(const char *format, ...) __attribute__((format(printf, 1, 2))
 const char *offsite_format_size(struct offsite_command_context *o, uint64_t bytes);
 /* Returns the UTC time `utc` with its age, such as "2026-12-29 03:00:00 UTC (5h2m old)". */
 const char *offsite_format_age(struct offsite_command_context *o, const char *utc);
+/* Returns the command line of a verb such as "list" for a hint, with --key if that is needed. */
+const char *offsite_format_verb(struct offsite_command_context *o, const char *verb);
 const char *offsite_format_current_time(struct offsite_command_context *o);
 /* Sends a GET request. The response lasts until the command ends. */
 int offsite_api_get_json(struct offsite_command_context *o, const char *target, json_t **ret_json);
@@ -256,14 +260,18 @@ int offsite_for_each_repository(struct offsite_command_context *o, offsite_repos
  * --backup, the result has the newest data of all `count` volumes, or the newest state for 0. */
 int offsite_select_backup(struct offsite_command_context *o, const char *own_cluster,
                           const char *const *volumes, size_t count, const char **ret_id);
-/* Gives each part of `index` that has failed verification the field "failed_in", with the ID of the
- * backup's cluster, and every part the fields "backup" and "repository". */
+/* Gives each part of `index` the fields "backup", "repository" and "cluster", and "has_failed" if it
+ * has been verified. */
 int offsite_annotate_parts(struct offsite_command_context *o, const json_t *index);
 /* If the annotated part of volumes[0] in `parts` has failed verification, replaces the parts of all
  * `count` volumes with those of the newest backup in which none has failed. With --backup, only
  * warns. Fails if there is no such backup. */
 int offsite_avoid_failed_part(struct offsite_command_context *o, json_t *parts,
                               const char *const *volumes, size_t count);
+/* Marks the twins of the volume's part on the reachable nodes, so that a restore avoids them also
+ * while the node with the verified part is down. */
+void offsite_mark_twins_as_failed(struct offsite_command_context *o, const json_t *index,
+                                  const char *volume);
 /* Runs offsite_backup for the off-site repository, or for each node's repository. */
 int offsite_back_up_to_location(struct offsite_command_context *o);
 
@@ -298,6 +306,8 @@ int offsite_list_snapshots_by_tag(struct offsite_command_context *o, const char 
 /* Returns the newest mark (retention.h) for the volume in a listed backup, or NULL. */
 const json_t *offsite_mark_of(const json_t *backup, const char *volume);
 bool offsite_has_failed(const json_t *backup, const char *volume);
+/* Returns the last verification of `volume`, a row of the list, if its backup has failed; or NULL. */
+const json_t *offsite_failed_verification_of(const json_t *volume);
 bool offsite_has_tag(const json_t *snapshot, const char *tag);
 /* Returns the rest of the snapshot's tag that begins with `prefix`, or "". */
 const char *offsite_tag_value(const json_t *snapshot, const char *prefix);

@@ -418,6 +418,10 @@ static int back_up_volumes(struct backup_run *run, const json_t *volumes)
             o,
             json_pack("{s:s,s:s,s:O*}", "node", client_text(volume, "node"), "made",
                       client_text(volume, "made"), "project", json_object_get(volume, "project")));
+        if (o->run_ms > 0) {
+            (void)json_object_set_new(part, "run",
+                                      json_sprintf("%llu", (unsigned long long)o->run_ms));
+        }
         if (store_volume_or_replica(o, current, volume, part) == CLIENT_OK) {
             report_stored_volume(run, volume, part);
         } else {

@@ -177,6 +177,7 @@ struct backup_search {
     size_t count;
     bool avoids_failed;
     json_t *failed_runs;   /* as keys; may be NULL */
+    const char *unlisted;  /* the ID of a backup, until collect_failed_runs finds it; or NULL */
     bool has_read_offsite; /* the current off-site repository has listed its backups */
     json_t *repository;    /* of the best backup so far */
     const char *id;
@@ -195,8 +196,7 @@ static uint64_t time_of_wanted_data(struct offsite_command_context *o,
                    ? time_ms
                    : 0;
     }
-    if (json_object_get(search->failed_runs, offsite_tag_value(backup, OFFSITE_RUN_TAG)) != NULL ||
-        (search->count == 0 && offsite_is_partial(backup))) {
+    if (search->count == 0 && offsite_is_partial(backup)) {
         return 0;
     }
     const bool has_volume_tags =
@@ -211,6 +211,10 @@ static uint64_t time_of_wanted_data(struct offsite_command_context *o,
             return 0;
         }
         const json_t *part = json_object_get(json_object_get(index, "volumes"), name);
+        if (offsite_mark_of(backup, name) == NULL &&
+            json_object_get(search->failed_runs, client_text(part, "run")) != NULL) {
+            return 0;
+        }
         time_ms = min_u64(time_ms, cli_fleet_time_field(part, "time"));
     }
     return time_ms;
@@ -253,6 +257,9 @@ static int collect_failed_runs(struct offsite_command_context *o, void *context)
                    : CLIENT_OK);
     JSON_IN_FOREACH (backup, backups) {
         const char *run = offsite_tag_value(backup, OFFSITE_RUN_TAG);
+        if (search->unlisted != NULL && cli_fleet_field_is(backup, "short_id", search->unlisted)) {
+            search->unlisted = NULL;
+        }
         for (size_t i = 0; i < search->count && run[0] != '\0'; i++) {
             if (offsite_has_failed(backup, search->volumes[i])) {
                 (void)json_object_set(search->failed_runs, run, json_true());
@@ -330,23 +337,55 @@ int offsite_annotate_parts(struct offsite_command_context *o, const json_t *inde
         (void)json_object_set(part, "backup", json_object_get(index, "id"));
         (void)json_object_set(part, "repository", o->repository);
         (void)json_object_set(json_object_get(part, "files"), "repository", o->repository);
-        if (offsite_has_failed(chosen, json_object_iter_key(at))) {
-            (void)json_object_set_new(part, "failed_in", json_string(offsite_cluster_of(chosen)));
+        (void)json_object_set_new(part, "cluster", json_string(offsite_cluster_of(chosen)));
+        const json_t *mark = offsite_mark_of(chosen, json_object_iter_key(at));
+        if (mark != NULL) {
+            (void)json_object_set_new(part, "has_failed",
+                                      json_boolean(offsite_has_tag(mark, OFFSITE_FAILED_TAG)));
         }
     }
     return CLIENT_OK;
+}
+
+/* Returns the ID of the volume's last verified backup, if that has failed and `part` may be its
+ * twin. The twin has no mark if its node was unreachable at that time. Otherwise returns NULL. */
+static const char *find_failed_twin(const struct offsite_command_context *o, const char *name,
+                                    const json_t *part)
+{
+    JSON_IN_FOREACH (volume, o->volumes) {
+        const json_t *last = offsite_failed_verification_of(volume);
+        if (cli_fleet_field_is(volume, "name", name) && json_object_get(part, "run") != NULL &&
+            json_object_get(part, "has_failed") == NULL && last != NULL &&
+            cli_fleet_time_field(part, "time") <= cli_fleet_time_field(last, "time")) {
+            return client_text(last, "id");
+        }
+    }
+    return NULL;
 }
 
 int offsite_avoid_failed_part(struct offsite_command_context *o, json_t *parts,
                               const char *const *volumes, size_t count)
 {
     const json_t *failed = json_object_get(parts, volumes[0]);
-    struct backup_search search = {.volumes = volumes, .count = count, .avoids_failed = true};
+    struct backup_search search = {.volumes = volumes,
+                                   .count = count,
+                                   .avoids_failed = true,
+                                   .failed_runs = offsite_keep_json_until_exit(o, json_object()),
+                                   .unlisted = find_failed_twin(o, volumes[0], failed)};
     struct offsite_command_context source = *o;
     json_t *index = NULL;
-    source.cluster_id = json_string_value(json_object_get(failed, "failed_in"));
-    if (source.cluster_id == NULL) {
-        return CLIENT_OK;
+    const bool has_failed = json_member_is_true(failed, "has_failed");
+    source.cluster_id = client_text(failed, "cluster");
+    if (has_failed || search.unlisted != NULL) {
+        (void)offsite_for_each_repository(&source, collect_failed_runs, &search);
+    }
+    if (!has_failed && json_object_get(search.failed_runs, client_text(failed, "run")) == NULL) {
+        return search.unlisted == NULL
+                   ? CLIENT_OK
+                   : client_fail(o->client, CLIENT_OK,
+                                 "warning: backup %s of volume %s may have the same data as the "
+                                 "unreachable backup %s, which has failed verification",
+                                 client_text(failed, "backup"), volumes[0], search.unlisted);
     }
     (void)client_fail(o->client, CLIENT_OK,
                       "warning: backup %s of volume %s has failed verification",
@@ -354,8 +393,6 @@ int offsite_avoid_failed_part(struct offsite_command_context *o, json_t *parts,
     if (o->options->backup != NULL) {
         return CLIENT_OK;
     }
-    search.failed_runs = offsite_keep_json_until_exit(o, json_object());
-    (void)offsite_for_each_repository(&source, collect_failed_runs, &search);
     (void)offsite_for_each_repository(&source, search_repository, &search);
     if (search.id == NULL) {
         return client_fail(o->client, CLIENT_FAILED, "no other backup of volume %s is usable",
@@ -371,6 +408,44 @@ int offsite_avoid_failed_part(struct offsite_command_context *o, json_t *parts,
         (void)json_object_set(parts, volumes[i], part);
     }
     return CLIENT_OK;
+}
+
+struct failed_part {
+    const char *volume;
+    const char *run;
+};
+
+static int mark_twin_as_failed(struct offsite_command_context *o, void *context)
+{
+    const struct failed_part *failed = context;
+    json_t *backups = NULL;
+    json_t *index = NULL;
+    CLIENT_TRY(offsite_is_cluster_location(o)
+                   ? offsite_list_snapshots_by_tag(o, OFFSITE_TAG, &backups)
+                   : CLIENT_OK);
+    JSON_IN_FOREACH (backup, backups) {
+        const char *id = client_text(backup, "short_id");
+        if (strcmp(offsite_tag_value(backup, OFFSITE_RUN_TAG), failed->run) != 0 ||
+            offsite_mark_of(backup, failed->volume) != NULL) {
+            continue;
+        }
+        CLIENT_TRY(offsite_read_backup_index(o, id, &index));
+        if (cli_fleet_field_is(json_object_get(json_object_get(index, "volumes"), failed->volume),
+                               "run", failed->run)) {
+            CLIENT_TRY(offsite_mark_verified(o, id, index, failed->volume, false));
+        }
+    }
+    return CLIENT_OK;
+}
+
+void offsite_mark_twins_as_failed(struct offsite_command_context *o, const json_t *index,
+                                  const char *volume)
+{
+    struct failed_part failed = {
+        volume, client_text(json_object_get(json_object_get(index, "volumes"), volume), "run")};
+    if (failed.run[0] != '\0') {
+        (void)offsite_for_each_repository(o, mark_twin_as_failed, &failed);
+    }
 }
 
 /* ---- taking backups -------------------------------------------------------------------------- */

@@ -103,6 +103,13 @@ const char *offsite_format_age(struct offsite_command_context *o, const char *ut
     return offsite_sprintf(o, "%.10s %.8s UTC (%s old)", date, date + 11, age);
 }
 
+const char *offsite_format_verb(struct offsite_command_context *o, const char *verb)
+{
+    return o->key_file != NULL
+               ? offsite_sprintf(o, "flotilla backups %s --key %s", verb, o->key_file)
+               : offsite_sprintf(o, "flotilla backups %s", verb);
+}
+
 const char *offsite_format_current_time(struct offsite_command_context *o)
 {
     char now[25];

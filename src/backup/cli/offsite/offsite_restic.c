@@ -130,14 +130,20 @@ static void insert_by_age(json_t *sorted, json_t *snapshot)
     (void)json_array_insert(sorted, at, snapshot);
 }
 
+const json_t *offsite_failed_verification_of(const json_t *volume)
+{
+    const json_t *last = json_object_get(json_object_get(volume, "backup"), "verification");
+    const bool is_of_archive =
+        bytes_has_prefix(json_member_text(last, "detail"), BYTES_LITERAL(OFFSITE_OF_ARCHIVE));
+    return strcmp(client_text(last, "result"), "failed") == 0 && !is_of_archive ? last : NULL;
+}
+
 /* A failure has no mark if an older version has found it, or if the repository was full. */
 static void add_recorded_failures(struct offsite_command_context *o, json_t *marks)
 {
     JSON_IN_FOREACH (volume, o->volumes) {
-        const json_t *last = json_object_get(json_object_get(volume, "backup"), "verification");
-        if (strcmp(client_text(last, "result"), "failed") == 0 &&
-            !bytes_has_prefix(json_member_text(last, "detail"),
-                              BYTES_LITERAL(OFFSITE_OF_ARCHIVE))) {
+        const json_t *last = offsite_failed_verification_of(volume);
+        if (last != NULL) {
             json_t *mark =
                 json_pack("{s:s,s:[s,s+,s+]}", "time", client_text(last, "time"), "tags",
                           OFFSITE_FAILED_TAG, OFFSITE_VOLUME_TAG, client_text(volume, "name"),
@@ -435,8 +441,10 @@ int offsite_choose_backup(struct offsite_command_context *o, const char *own_clu
         *ret_id = o->options->backup;
         return o->options->cluster == NULL && strspn(*ret_id, "0123456789abcdef") >= OFFSITE_ID_LEN
                    ? CLIENT_OK
-                   : cli_usage(o->work->call, "--backup requires an ID from flotilla backups list, "
-                                              "and cannot be combined with --cluster");
+                   : cli_usage(o->work->call,
+                               "--backup requires an ID from %s, "
+                               "and cannot be combined with --cluster",
+                               offsite_format_verb(o, "list"));
     }
     CLIENT_TRY(offsite_list_snapshots_by_tag(o, OFFSITE_TAG, &backups));
     for (size_t i = json_array_size(backups); needs_state && i > 0; i--) {
@@ -447,7 +455,7 @@ int offsite_choose_backup(struct offsite_command_context *o, const char *own_clu
     const json_t *newest = json_array_get(backups, 0);
     if (newest == NULL) {
         return client_next(client_fail(o->client, CLIENT_FAILED, "the repository has no backup"),
-                           "flotilla backups now takes one");
+                           "%s takes one", offsite_format_verb(o, "now"));
     }
     if (cluster == NULL && has_several_clusters(backups)) {
         (void)client_fail(o->client, CLIENT_FAILED,
@@ -474,7 +482,7 @@ int offsite_read_backup_index(struct offsite_command_context *o, const char *id,
         return client_next(
             client_fail(o->client, CLIENT_FAILED,
                         "backup %s is missing, unreadable or from a newer version of Flotilla", id),
-            "flotilla backups list shows the backups");
+            "%s shows the backups", offsite_format_verb(o, "list"));
     }
     (void)json_object_set_new(index, "id", json_string(id));
     *ret_index = index;
