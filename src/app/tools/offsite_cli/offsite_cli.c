@@ -2,6 +2,7 @@
  * commands, which the help does not list. */
 #include "offsite_cli/offsite_cli.h"
 
+#include "app_machine/app_machine.h"
 #include "local_node/local_node.h"
 #include "volume_restore/volume_restore.h"
 
@@ -14,6 +15,11 @@ static int run_without_context(const struct cli_call *call)
     return cli_run_action(call);
 }
 
+static int verify_backup(struct offsite_command_context *o)
+{
+    return offsite_verify_backup(o, &APP_MACHINE);
+}
+
 #define LOCAL_ACTION(...) CLI_ACTION_RUN_BY(run_without_context, __VA_ARGS__)
 #define REPOSITORY_ACTION(name, body)                                                              \
     static int name(const struct cli_work *work)                                                   \
@@ -24,7 +30,7 @@ REPOSITORY_ACTION(run_init, offsite_init_repository)
 REPOSITORY_ACTION(run_backup, offsite_backup)
 REPOSITORY_ACTION(run_schedule, offsite_set_schedule)
 REPOSITORY_ACTION(run_list, offsite_list_backups)
-REPOSITORY_ACTION(run_verify, offsite_verify_backup)
+REPOSITORY_ACTION(run_verify, verify_backup)
 REPOSITORY_ACTION(run_restore, offsite_restore)
 REPOSITORY_ACTION(run_restore_volumes, volume_restore_released_command)
 

@@ -1,8 +1,13 @@
 /* Prepares this machine's installation for the restore of a cluster. */
 #include "cluster_restore/cluster_restore.h"
 #include "file/file.h"
+#include "join/join.h"
 #include "local_node/local_node.h"
 #include "offsite_cli/offsite_cli.h"
+
+enum {
+    START_TIMEOUT_S = 60
+};
 
 struct installation {
     struct restore_machine machine;
@@ -90,6 +95,12 @@ static int clear(const struct restore_machine *machine, struct offsite_command_c
     return CLIENT_OK;
 }
 
+static int start(const struct restore_machine *machine, const char *peer_listen)
+{
+    return join_invite(&(struct join_options){
+        .config = machine->config_path, .peer_listen = peer_listen, .timeout_s = START_TIMEOUT_S});
+}
+
 static void act_as_data_owner(const struct restore_machine *machine, bool as_owner)
 {
     local_node_switch_to_data_owner_uid(node_of(machine), as_owner);
@@ -109,6 +120,7 @@ int offsite_restore(struct offsite_command_context *o)
                                                   .http = node->plan.cluster.http,
                                                   .check_is_empty = check_is_empty,
                                                   .clear = clear,
+                                                  .start = start,
                                                   .act_as_data_owner = act_as_data_owner},
                                       .node = node};
     const int code = cluster_restore_run(o, &here.machine);

@@ -137,26 +137,19 @@ static uint64_t spare_memory_of(const json_t *node)
 
 /* ---- running the copy ------------------------------------------------------------------------ */
 
-static struct offsite_child_process_spec command_in_copy(const struct scratch_copy *s,
-                                                         const char *command)
-{
-    return offsite_flotilla_child_spec(s->o,
-                                       OFFSITE_ARGS("exec",
-                                                    offsite_sprintf(s->o, "/%s", s->loader.name),
-                                                    "--", "/bin/sh", "-c", command),
-                                       true);
-}
-
 /* Starts a child that keeps a session open in the copy, until the child or this process ends. */
 static pid_t start_session_holder(const struct scratch_copy *s)
 {
-    struct offsite_child_process_spec session = command_in_copy(s, HOLD_SESSION);
+    struct offsite_child_process_spec session =
+        offsite_shell_spec(s->o, s->loader.name, HOLD_SESSION);
     const pid_t parent = getpid();
+    (void)fflush(NULL);
     const pid_t holder = fork();
     int endless[2];
     if (holder != 0) {
         return holder;
     }
+    client_begin_child();
     if (prctl(PR_SET_PDEATHSIG, SIGKILL) == 0 && pipe2(endless, O_CLOEXEC) == 0 &&
         dup2(open("/dev/null", O_WRONLY | O_CLOEXEC), STDERR_FILENO) >= 0) {
         for (session.input = endless[0]; getppid() == parent; cli_pause_ms(SESSION_RETRY_MS)) {
@@ -190,7 +183,8 @@ static enum verification_result load_and_query(struct scratch_copy *s)
     const json_t *backup = json_object_get(json_object_get(s->loader.release, "file"), "backup");
     struct offsite_child_process_spec query = offsite_service_command_spec(
         o, s->loader.name, client_text(backup, "verify"), OFFSITE_INNER_STAGES);
-    const struct offsite_child_process_spec is_alive = command_in_copy(s, ":");
+    const struct offsite_child_process_spec is_alive =
+        offsite_shell_spec(s->o, s->loader.name, ":");
     const char *restore =
         client_text(cli_fleet_field_is_truthy(backup, "restore") ? backup : s->part, "restore");
     const char *failed = NULL;

@@ -12,6 +12,7 @@
 #include "fleet_cli/cli_volume.h"
 #include "json_in/json_member.h"
 #include "secret_store/secret_store.h"
+#include "state_backup/cli_backup.h"
 #include "token_cache/token_cache_offsite.h"
 #include "volume_restore/volume_restore.h"
 #include "wal_archive/wal_archive.h"
@@ -59,16 +60,14 @@ static int mark_step_done_in_journal(const struct cluster_restore *r, const char
 
 /* ---- offline --------------------------------------------------------------------------------- */
 
-/* Runs in a child process, whose exit releases the lock for `flotilla invite`. */
+/* Runs in a child process, which holds the installation's lock, and becomes the data's owner. */
 static int replace_local_node(const struct cluster_restore *r, const char *state)
 {
     CLIENT_TRY(r->machine->clear(r->machine, r->o));
-    const char *id = offsite_sprintf(r->o, "%u", (unsigned)client_number(r->journal, "node"));
-    const struct offsite_child_process_spec child = offsite_flotilla_child_spec(
-        r->o,
-        OFFSITE_ARGS("snapshot", "restore", state, "--data", r->machine->data_dir, "--id", id),
-        false);
-    return offsite_run_child(r->o, &child);
+    const struct cli_recover_options options = {.data = r->machine->data_dir,
+                                                .id = client_number(r->journal, "node")};
+    (void)offsite_mute_output(); /* the advice is for a node that is started by hand */
+    return cli_snapshot_restore_offline(r->o->work->call, &options, state);
 }
 
 static int restore_state(const struct cluster_restore *r)
@@ -76,9 +75,11 @@ static int restore_state(const struct cluster_restore *r)
     const char *state = NULL;
     CLIENT_TRY(offsite_download_cluster_state(r->o, r->index, &state));
     CLIENT_TRY(save_journal(r));
+    (void)fflush(NULL);
     const pid_t pid = fork();
     if (pid == 0) {
-        _exit(replace_local_node(r, state));
+        client_begin_child();
+        client_exit_child(replace_local_node(r, state));
     }
     CLIENT_TRY(offsite_wait_for_child(pid));
     return mark_step_done_in_journal(r, "state");
@@ -171,14 +172,12 @@ static int authenticate_as_node(const struct cluster_restore *r)
 static int start_node_and_authenticate(const struct cluster_restore *r)
 {
     struct offsite_command_context *o = r->o;
-    const char *address = o->options->peer_listen;
-    struct offsite_child_process_spec invite =
-        offsite_flotilla_child_spec(o,
-                                    OFFSITE_ARGS("invite", "--config", r->machine->config_path,
-                                                 address != NULL ? "--peer-listen" : NULL, address),
-                                    false);
-    invite.output = o->options->nodes > 1 ? STDOUT_FILENO : 0;
-    if (offsite_run_child(o, &invite) != CLIENT_OK) {
+    const int output = o->options->nodes > 1 ? -1 : offsite_mute_output();
+    const int code = r->machine->start(r->machine, o->options->peer_listen);
+    if (output >= 0) {
+        offsite_unmute_output(output);
+    }
+    if (code != CLIENT_OK) {
         return client_next(CLIENT_FAILED,
                            "flotilla backups restore-cluster also accepts --peer-listen");
     }
@@ -271,11 +270,11 @@ static int delete_skipped_volumes(const struct cluster_restore *r)
         const char *name = client_text(volume, "name");
         if (json_object_get(skipped, name) != NULL &&
             !cli_fleet_field_is(volume, "directory", "")) {
-            const struct offsite_child_process_spec remove = offsite_flotilla_child_spec(
-                o, OFFSITE_ARGS("volume", "rm", "--purge", "--yes", "--", name), false);
+            const char *target = offsite_sprintf(o, CLI_VOLUMES "/%s?purge", name);
             offsite_print("volume %s: starts empty, because its service has backup.skip or preview",
                           name);
-            CLIENT_TRY(offsite_run_child(o, &remove));
+            CLIENT_TRY(
+                client_do(o->client, HTTP1_METHOD_DELETE, bytes_of_str(target), bytes_of(NULL, 0)));
         }
     }
     return mark_step_done_in_journal(r, "skipped");
@@ -583,11 +582,7 @@ static void explain_pending_services(struct offsite_command_context *o)
     json_t *list = client_try_get_json(o->client, CLI_FLEET_SERVICES);
     JSON_IN_FOREACH (service, json_object_get(list, "services")) {
         if (is_service_pending(service)) {
-            const char *name = offsite_sprintf(o, "/%s", client_text(service, "name"));
-            struct offsite_child_process_spec why =
-                offsite_flotilla_child_spec(o, OFFSITE_ARGS("why", name), false);
-            why.output = STDOUT_FILENO;
-            (void)offsite_run_child(o, &why);
+            offsite_explain_service(o, client_text(service, "name"));
         }
     }
     json_decref(list);

@@ -17,6 +17,8 @@ struct restore_machine {
     /* Stops the server, moves its files aside, and installs the downloaded cluster secret. Holds
      * the installation's lock until the process exits. */
     int (*clear)(const struct restore_machine *machine, struct offsite_command_context *o);
+    /* Starts the server, and prints how other machines join. `peer_listen` may be NULL. */
+    int (*start)(const struct restore_machine *machine, const char *peer_listen);
     /* Switches the effective user to the owner of `data_dir`, or back. */
     void (*act_as_data_owner)(const struct restore_machine *machine, bool as_owner);
 };

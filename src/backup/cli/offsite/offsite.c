@@ -7,6 +7,7 @@
 #include "grid/grid.h"
 #include "json_in/json_member.h"
 #include "secret_store/secret_store.h"
+#include "state_backup/cli_backup.h"
 
 #include <signal.h>
 #include <stdlib.h>
@@ -21,13 +22,6 @@ static int prepare_and_run(struct offsite_command_context *o, const char *path,
                            int (*body)(struct offsite_command_context *o))
 {
     (void)signal(SIGPIPE, SIG_IGN);
-    /* The children of the command connect as it does. */
-    const char *context = o->work->options.context;
-    check_allocated((o->client->fails_over
-                         ? unsetenv("FLOTILLA_ADDR")
-                         : setenv("FLOTILLA_ADDR", o->client->addr_text, 1)) == 0 &&
-                    (context == NULL || setenv("FLOTILLA_CONTEXT", context, 1) == 0) &&
-                    setenv("FLOTILLA_TOKEN", offsite_sprintf(o, "%s", client_token()), 1) == 0);
     if (path == NO_REPOSITORY) {
         return body(o);
     }
@@ -59,8 +53,7 @@ static int run_in_new_context(const struct cli_work *work, const char *path, siz
                                         .args = work->words.at + first_arg,
                                         .arg_count = work->words.count - first_arg,
                                         .is_confined = getenv(BACKUP_GRANT_VARIABLE) != NULL,
-                                        .owned = json_array(),
-                                        .secret_file = work->options.secret_file};
+                                        .owned = json_array()};
     const int code = prepare_and_run(&o, path, body);
     offsite_remove_temp_dir(&o);
     json_decref(o.owned);
@@ -295,7 +288,7 @@ int offsite_list_backups(struct offsite_command_context *o)
     return cli_print_grid(o->work, &grid);
 }
 
-int offsite_verify_backup(struct offsite_command_context *o)
+int offsite_verify_backup(struct offsite_command_context *o, const struct machine_table *machine)
 {
     json_t *index = NULL;
     const char *state = NULL;
@@ -303,9 +296,9 @@ int offsite_verify_backup(struct offsite_command_context *o)
     CLIENT_TRY(offsite_select_backup(o, NULL, NULL, 0, &id));
     CLIENT_TRY(offsite_read_backup_index(o, id, &index));
     CLIENT_TRY(offsite_download_cluster_state(o, index, &state));
-    struct offsite_child_process_spec child =
-        offsite_flotilla_child_spec(o, OFFSITE_ARGS("snapshot", "verify", state), false);
-    size_t failures = offsite_run_child(o, &child) != CLIENT_OK;
+    const int output = offsite_mute_output();
+    size_t failures = cli_snapshot_verify_file(o->work->call, machine, state) != CLIENT_OK;
+    offsite_unmute_output(output);
     failures += offsite_verify_parts(o, "volume", json_object_get(index, "volumes"));
     failures += offsite_verify_parts(o, "logs of", json_object_get(index, "logs"));
     if (failures > 0) {

@@ -1,5 +1,5 @@
-/* Declarations shared by the `flotilla offsite` commands, which run restic and other commands of
- * this program as child processes. A function that returns an int returns an exit code, and has
+/* Declarations shared by the `flotilla offsite` commands, which run restic as a child
+ * process. A function that returns an int returns an exit code, and has
  * printed any error.
  *
  * A backup consists of several restic snapshots. Each volume, and each node's logs, is streamed
@@ -67,7 +67,8 @@
 #define OFFSITE_HOLD_TAG "hold:"
 /* The backups that one command has stored on several nodes have the same time after this tag. */
 #define OFFSITE_RUN_TAG "run:"
-/* A partial backup has this tag with its owner, the tag "incomplete", and "partial" in its index. */
+/* A partial backup has this tag with its owner, the tag "incomplete", and "partial" in its
+ * index. */
 #define OFFSITE_PARTIAL_TAG "partial:"
 /* The environment variable that has the grant (backup_grant.h). */
 #define BACKUP_GRANT_VARIABLE "FLOTILLA_BACKUP_GRANT"
@@ -154,7 +155,6 @@ struct offsite_command_context {
     bool is_archive;        /* restic uses the location's archive of logs (wal_archive.h) */
     /* an array of everything that offsite_keep_json_until_exit was given */
     json_t *owned;
-    const char *secret_file; /* passed to child commands; may be NULL */
     /* a private directory that is deleted when this process ends */
     char dir[BACKUP_TEMP_PATH_MAX];
     int dir_lock;
@@ -166,6 +166,7 @@ struct offsite_command_context {
 /* A child process to start. Descriptors that are 0 stand for /dev/null. */
 struct offsite_child_process_spec {
     const char *const *argv;
+    const char *service;     /* if not NULL, `argv` runs there, and the child relays its streams */
     const char *const *envp; /* NULL to inherit the environment */
     const char *cwd;
     const char *owner_of; /* if not NULL, the child runs as the owner of this path */
@@ -212,11 +213,11 @@ int offsite_wait_with_progress(const struct offsite_command_context *o,
                                const struct offsite_child_process_spec *child, pid_t pid);
 int offsite_run_child(const struct offsite_command_context *o,
                       const struct offsite_child_process_spec *child);
-/* Returns a child that runs a command of this program. If `is_privileged`, the command gets the
- * cluster secret. */
-struct offsite_child_process_spec offsite_flotilla_child_spec(struct offsite_command_context *o,
-                                                              const char *const *args,
-                                                              bool is_privileged);
+/* Discards standard output until the result is passed to offsite_unmute_output. */
+int offsite_mute_output(void);
+void offsite_unmute_output(int saved);
+/* Prints what `flotilla why` does for the service with this cluster-wide name. */
+void offsite_explain_service(struct offsite_command_context *o, const char *service);
 /* Reads like read(2), but fails with ETIME if nothing arrives within the idle timeout. */
 ssize_t offsite_read_with_idle_timeout(const struct offsite_command_context *o, int from,
                                        uint8_t *dest, size_t max);
@@ -260,8 +261,8 @@ int offsite_for_each_repository(struct offsite_command_context *o, offsite_repos
  * --backup, the result has the newest data of all `count` volumes, or the newest state for 0. */
 int offsite_select_backup(struct offsite_command_context *o, const char *own_cluster,
                           const char *const *volumes, size_t count, const char **ret_id);
-/* Gives each part of `index` the fields "backup", "repository" and "cluster", and "has_failed" if it
- * has been verified. */
+/* Gives each part of `index` the fields "backup", "repository" and "cluster", and "has_failed" if
+ * it has been verified. */
 int offsite_annotate_parts(struct offsite_command_context *o, const json_t *index);
 /* If the annotated part of volumes[0] in `parts` has failed verification, replaces the parts of all
  * `count` volumes with those of the newest backup in which none has failed. With --backup, only
@@ -306,7 +307,8 @@ int offsite_list_snapshots_by_tag(struct offsite_command_context *o, const char 
 /* Returns the newest mark (retention.h) for the volume in a listed backup, or NULL. */
 const json_t *offsite_mark_of(const json_t *backup, const char *volume);
 bool offsite_has_failed(const json_t *backup, const char *volume);
-/* Returns the last verification of `volume`, a row of the list, if its backup has failed; or NULL. */
+/* Returns the last verification of `volume`, a row of the list, if its backup has failed; or
+ * NULL. */
 const json_t *offsite_failed_verification_of(const json_t *volume);
 bool offsite_has_tag(const json_t *snapshot, const char *tag);
 /* Returns the rest of the snapshot's tag that begins with `prefix`, or "". */
@@ -398,6 +400,9 @@ enum offsite_checked_stages {
     OFFSITE_ALL_STAGES
 };
 
+/* Returns a child that runs `script` with /bin/sh in the service. */
+struct offsite_child_process_spec offsite_shell_spec(struct offsite_command_context *o,
+                                                     const char *service, const char *script);
 /* Returns a child that runs a backup command in the service. */
 struct offsite_child_process_spec offsite_service_command_spec(struct offsite_command_context *o,
                                                                const char *service,
@@ -484,7 +489,9 @@ int offsite_run_without_repository(const struct cli_work *work,
                                    int (*body)(struct offsite_command_context *o));
 int offsite_set_schedule(struct offsite_command_context *o);
 int offsite_list_backups(struct offsite_command_context *o);
-int offsite_verify_backup(struct offsite_command_context *o);
+struct machine_table;
+/* `machine` describes the rows of all subsystems. */
+int offsite_verify_backup(struct offsite_command_context *o, const struct machine_table *machine);
 int offsite_unschedule(const struct cli_work *work);
 int offsite_print_status(const struct cli_work *work, const json_t *status);
 int offsite_show_status(const struct cli_work *work);

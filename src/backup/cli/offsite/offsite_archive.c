@@ -372,7 +372,8 @@ static bool leads_to_key(const struct archive_relay *r, const char *directory)
     const size_t len = strlen(directory);
     OFFSITE_FOREACH_KEY (at, r->keys) {
         const char *key = json_object_iter_key(at);
-        if (len == 0 || (strncmp(key, directory, len) == 0 && key[len] == '/')) {
+        if (len == 0 ||
+            (strncmp(key, directory, len) == 0 && (directory[len - 1] == '/' || key[len] == '/'))) {
             return true;
         }
     }

@@ -15,6 +15,7 @@
 #include "manifest/manifest.h"
 #include "secret/secret.h"
 #include "shutdown_evidence/shutdown_evidence.h"
+#include "state_backup/cli_backup.h"
 #include "token_cache/token_cache.h"
 #include "tunnel_client/tunnel_client.h"
 #include "volume/volume_live.h"
@@ -32,9 +33,14 @@
 #define ALL_LOGS_QUERY    "/loki/api/v1/series" NO_SERIES
 #define ALL_METRICS_QUERY "/prometheus/api/v1/series" NO_SERIES
 
+enum {
+    STATE_TIMEOUT_S = 24 * 3600
+};
+
 struct backup_run {
     struct offsite_command_context *o;
-    const char *stage; /* the directory that becomes the main snapshot */
+    const char *stage;       /* the directory that becomes the main snapshot */
+    const char *secret_file; /* in `stage`; NULL if the cluster has no secret */
     json_t *index;
     json_t *previous; /* the index of the previous backup; NULL until it is needed */
     struct secret_ring ring;
@@ -58,16 +64,16 @@ static int add_cluster_secret(struct backup_run *run)
     if (!json_member_is_true(status, "has_secret")) {
         return CLIENT_OK;
     }
-    o->secret_file = offsite_sprintf(o, "%s/secret", run->stage);
+    run->secret_file = offsite_sprintf(o, "%s/secret", run->stage);
     buf_init(&text, SECRET_FILE_BYTES_MAX);
     const bool is_read = file_read(path, &text, &note) == ERR_OK &&
                          secret_ring_parse(buf_bytes(&text), &run->ring, &note) == ERR_OK;
     const int code =
-        is_read ? offsite_create_private_file(o, o->secret_file, buf_bytes(&text)) : CLIENT_OK;
+        is_read ? offsite_create_private_file(o, run->secret_file, buf_bytes(&text)) : CLIENT_OK;
     buf_done(&text);
     CLIENT_TRY(code);
     if (is_read) {
-        CLIENT_TRY(client_secret_file(o->client, o->secret_file));
+        CLIENT_TRY(client_secret_file(o->client, run->secret_file));
         CLIENT_TRY(offsite_api_get_json(o, OFFSITE_STATUS, &status));
     }
     if (!json_member_is_true(status, "secret_matches")) {
@@ -562,11 +568,14 @@ static int store_main_snapshot(struct backup_run *run, const char **ret_id)
 static int stage_cluster_state_snapshot(struct backup_run *run)
 {
     struct offsite_command_context *o = run->o;
-    const struct offsite_child_process_spec child = offsite_flotilla_child_spec(
-        o, OFFSITE_ARGS("backup", offsite_sprintf(o, "%s/state", run->stage), "--timeout", "24h"),
-        true);
+    const struct cli_backup_options options = {.secret_file = run->secret_file, .keep = 1};
+    struct client client = *o->client;
+    client.timeout_s = STATE_TIMEOUT_S;
     offsite_print("Saving the state, streams, release archives and images");
-    const int code = offsite_run_child(o, &child);
+    const int output = offsite_mute_output();
+    const int code =
+        cli_backup_to_directory(&client, offsite_sprintf(o, "%s/state", run->stage), &options);
+    offsite_unmute_output(output);
     const char *state = offsite_find_state_snapshot_file(o);
     if (state == NULL) {
         return client_fail(o->client, CLIENT_FAILED, "the cluster's state could not be saved");

@@ -34,6 +34,14 @@ static const char *wrap_pipelines(struct offsite_command_context *o, const char 
     return offsite_sprintf(o, "%.*s", BYTES_PRINT(buf_bytes(&wrapped)));
 }
 
+struct offsite_child_process_spec offsite_shell_spec(struct offsite_command_context *o,
+                                                     const char *service, const char *script)
+{
+    const char *const args[] = {"/bin/sh", "-c", script, NULL};
+    return (struct offsite_child_process_spec){
+        .argv = memcpy(offsite_alloc(o, sizeof(args)), args, sizeof(args)), .service = service};
+}
+
 /* The shell splits the arguments into words. A recipe's script checks its own pipelines. */
 static struct offsite_child_process_spec recipe_command_spec(struct offsite_command_context *o,
                                                              const char *service,
@@ -43,12 +51,8 @@ static struct offsite_child_process_spec recipe_command_spec(struct offsite_comm
     const char *script =
         file != NULL ? (const char *)file->content.data
                      : "echo 'This version of Flotilla does not have the recipe.' >&2; exit 1";
-    return offsite_flotilla_child_spec(
-        o,
-        OFFSITE_ARGS(
-            "exec", service, "--", "/bin/sh", "-c",
-            offsite_sprintf(o, "set -- %.*s; %s", BYTES_PRINT(command->arguments), script)),
-        true);
+    return offsite_shell_spec(
+        o, service, offsite_sprintf(o, "set -- %.*s; %s", BYTES_PRINT(command->arguments), script));
 }
 
 struct offsite_child_process_spec offsite_service_command_spec(struct offsite_command_context *o,
@@ -56,21 +60,24 @@ struct offsite_child_process_spec offsite_service_command_spec(struct offsite_co
                                                                const char *command,
                                                                enum offsite_checked_stages stages)
 {
-    /* Without the slash, the name is ambiguous if several projects have it. */
-    const char *exact = offsite_sprintf(o, "/%s", service);
     struct recipe_command recipe;
     if (recipe_parse_command(bytes_of_str(command), &recipe)) {
-        return recipe_command_spec(o, exact, &recipe);
+        return recipe_command_spec(o, service, &recipe);
     }
-    const char *checked = stages != OFFSITE_NO_STAGES && strchr(command, '|') != NULL
-                              ? wrap_pipelines(o, service, command, stages)
-                              : NULL;
-    return offsite_flotilla_child_spec(
-        o,
-        checked != NULL ? OFFSITE_ARGS("exec", exact, "--", "/bin/sh", "-c", BACKUP_SCRIPT_RUNNER,
-                                       "sh", checked, "/bin/sh", "/bin/bash", "bash")
-                        : OFFSITE_ARGS("exec", exact, "--", "/bin/sh", "-c", command),
-        true);
+    if (stages == OFFSITE_NO_STAGES || strchr(command, '|') == NULL) {
+        return offsite_shell_spec(o, service, command);
+    }
+    const char *const args[] = {"/bin/sh",
+                                "-c",
+                                BACKUP_SCRIPT_RUNNER,
+                                "sh",
+                                wrap_pipelines(o, service, command, stages),
+                                "/bin/sh",
+                                "/bin/bash",
+                                "bash",
+                                NULL};
+    return (struct offsite_child_process_spec){
+        .argv = memcpy(offsite_alloc(o, sizeof(args)), args, sizeof(args)), .service = service};
 }
 
 static bool is_empty_dump(struct bytes dump)

@@ -79,11 +79,8 @@ int offsite_prepare_loader(struct offsite_command_context *o, const char *prefix
 static bool passes_in_loader(struct offsite_command_context *o, const struct offsite_loader *loader,
                              const char *command)
 {
-    const struct offsite_child_process_spec child = offsite_flotilla_child_spec(
-        o,
-        OFFSITE_ARGS("exec", offsite_sprintf(o, "/%s", loader->name), "--", "/bin/sh", "-c",
-                     offsite_sprintf(o, "exec 2>/dev/null\n%s", command)),
-        true);
+    const struct offsite_child_process_spec child =
+        offsite_shell_spec(o, loader->name, offsite_sprintf(o, "exec 2>/dev/null\n%s", command));
     return offsite_run_child(o, &child) == CLIENT_OK;
 }
 
@@ -170,10 +167,10 @@ int offsite_load_dump(struct offsite_command_context *o, const struct offsite_lo
     const json_t *backup = json_object_get(json_object_get(loader->release, "file"), "backup");
     const char *command =
         client_text(cli_fleet_field_is_truthy(backup, "restore") ? backup : part, "restore");
-    const struct offsite_child_process_spec child = {
-        .argv = offsite_service_command_spec(o, loader->name, command, OFFSITE_INNER_STAGES).argv,
-        .input = open(o->dir, O_TMPFILE | O_RDWR | O_CLOEXEC, 0600),
-        .activity = offsite_sprintf(o, "loading the dump of %s", label)};
+    struct offsite_child_process_spec child =
+        offsite_service_command_spec(o, loader->name, command, OFFSITE_INNER_STAGES);
+    child.input = open(o->dir, O_TMPFILE | O_RDWR | O_CLOEXEC, 0600);
+    child.activity = offsite_sprintf(o, "loading the dump of %s", label);
     if (child.input < 0) {
         return client_fail(o->client, CLIENT_FAILED, "cannot create a file in %s: %s", o->dir,
                            strerrordesc_np(errno));

@@ -5,9 +5,12 @@
 #include "file/file.h"
 #include "file/file_replace.h"
 #include "fleet_cli/cli_volume.h"
+#include "list/list.h"
 #include "loop/loop.h"
 #include "mem/mem.h"
+#include "process/descriptors.h"
 #include "process/program.h"
+#include "tunnel_client/tunnel_client.h"
 
 #include <errno.h>
 #include <fcntl.h>
@@ -16,6 +19,7 @@
 #include <stdarg.h>
 #include <stdio.h>
 #include <stdlib.h>
+#include <sys/prctl.h>
 #include <unistd.h>
 
 #define PROGRESS_EVERY CLK_S(5)
@@ -24,7 +28,8 @@
 
 enum {
     COPY_BYTES = 256 * 1024,
-    PRINTED_MAX = 4096
+    PRINTED_MAX = 4096,
+    RELAY_CUT_OFF = 2 /* the exit code of a relay whose tunnel has ended before the command */
 };
 
 json_t *offsite_keep_json_until_exit(struct offsite_command_context *o, json_t *json)
@@ -145,13 +150,73 @@ int offsite_api_get_json(struct offsite_command_context *o, const char *target, 
 
 /* ---- child processes ------------------------------------------------------------------------- */
 
+/* A command in a service. This process has its tunnel, and a child copies the streams. The child
+ * does nothing else, because it was forked from a process with threads. */
+struct service_command {
+    struct list link;
+    const struct client *client;
+    struct tunnel_client *tunnel;
+    pid_t relay;
+};
+
+static struct list service_commands = {&service_commands, &service_commands};
+
+static _Noreturn void run_relay(const struct service_command *command,
+                                const struct offsite_child_process_spec *child)
+{
+    const int null = open("/dev/null", O_RDWR | O_CLOEXEC);
+    const int socket = STDERR_FILENO + 1;
+    client_begin_child();
+    /* Another descriptor would keep a pipe, a lock or a tunnel open. */
+    const bool is_ready = dup2(child->input != 0 ? child->input : null, STDIN_FILENO) >= 0 &&
+                          dup2(child->output != 0 ? child->output : null, STDOUT_FILENO) >= 0 &&
+                          dup2(tunnel_client_fd(command->tunnel), socket) >= 0 &&
+                          descriptors_close_from(socket + 1) &&
+                          prctl(PR_SET_PDEATHSIG, SIGKILL) == 0;
+    const int code =
+        is_ready ? cli_fleet_relay_command(command->client, socket, false) : CLIENT_FAILED;
+    client_exit_child(code < 0 ? RELAY_CUT_OFF : code != 0);
+}
+
+static pid_t spawn_in_service(const struct offsite_command_context *o,
+                              const struct offsite_child_process_spec *child)
+{
+    struct cli_work work = *o->work;
+    struct tunnel_client *tunnel = NULL;
+    work.client = *o->client;
+    if (cli_fleet_start_command(
+            &work, &(struct cli_fleet_command){child->service, child->argv, NULL, false},
+            &tunnel) != CLIENT_OK) {
+        return 0;
+    }
+    struct service_command *command = mem_alloc(sizeof(*command));
+    *command = (struct service_command){.client = o->client, .tunnel = tunnel};
+    (void)fflush(NULL);
+    const pid_t pid = fork();
+    if (pid == 0) {
+        run_relay(command, child);
+    }
+    if (pid < 0) {
+        (void)client_fail(o->client, CLIENT_FAILED, "cannot start a process: %s",
+                          strerrordesc_np(errno));
+        tunnel_client_abort(tunnel);
+        mem_free(command);
+        return 0;
+    }
+    command->relay = pid;
+    list_push_back(&service_commands, &command->link);
+    return pid;
+}
+
 pid_t offsite_spawn_child(const struct offsite_command_context *o,
                           const struct offsite_child_process_spec *child)
 {
+    if (child->service != NULL) {
+        return spawn_in_service(o, child);
+    }
     const bool is_restic = strcmp(child->argv[0], "restic") == 0;
     const struct program_options options = {
         .argv = child->argv,
-        .path = strcmp(child->argv[0], "flotilla") == 0 ? "/proc/self/exe" : NULL,
         .envp = child->envp,
         .cwd = child->cwd,
         .owner_of = child->owner_of,
@@ -174,7 +239,16 @@ pid_t offsite_spawn_child(const struct offsite_command_context *o,
 
 int offsite_wait_for_child(pid_t pid)
 {
-    return program_wait(pid) == 0 ? CLIENT_OK : CLIENT_FAILED;
+    const int code = program_wait(pid);
+    LIST_FOREACH_ENTRY_SAFE (struct service_command, command, &service_commands, link) {
+        if (command->relay == pid) {
+            (void)cli_fleet_end_command(command->client, command->tunnel,
+                                        code == RELAY_CUT_OFF ? -1 : 0);
+            list_remove(&command->link);
+            mem_free(command);
+        }
+    }
+    return code == 0 ? CLIENT_OK : CLIENT_FAILED;
 }
 
 int offsite_wait_with_progress(const struct offsite_command_context *o,
@@ -195,23 +269,31 @@ int offsite_run_child(const struct offsite_command_context *o,
     return offsite_wait_with_progress(o, child, offsite_spawn_child(o, child));
 }
 
-struct offsite_child_process_spec offsite_flotilla_child_spec(struct offsite_command_context *o,
-                                                              const char *const *args,
-                                                              bool is_privileged)
+int offsite_mute_output(void)
 {
-    size_t count = 0;
-    while (args[count] != NULL) {
-        count++;
-    }
-    const char **argv = offsite_alloc(o, (count + 4) * sizeof(*argv));
-    size_t at = 0;
-    argv[at++] = "flotilla";
-    if (is_privileged && o->secret_file != NULL) {
-        argv[at++] = "--secret-file";
-        argv[at++] = o->secret_file;
-    }
-    memcpy(argv + at, args, (count + 1) * sizeof(*argv));
-    return (struct offsite_child_process_spec){.argv = argv};
+    const int saved = fcntl(STDOUT_FILENO, F_DUPFD_CLOEXEC, 0);
+    const int null = saved >= 0 ? open("/dev/null", O_WRONLY | O_CLOEXEC) : -1;
+    (void)fflush(stdout);
+    (void)dup2(null, STDOUT_FILENO);
+    (void)close(null);
+    return saved;
+}
+
+void offsite_unmute_output(int saved)
+{
+    (void)fflush(stdout);
+    (void)dup2(saved, STDOUT_FILENO);
+    (void)close(saved);
+}
+
+void offsite_explain_service(struct offsite_command_context *o, const char *service)
+{
+    struct fleet_cli_options options = {.project = "*"};
+    const char *exact = offsite_sprintf(o, "/%s", service);
+    (void)cli_fleet_why(&(struct cli_work){.call = o->work->call,
+                                           .own = &options,
+                                           .words = {.at = &exact, .count = 1},
+                                           .client = *o->client});
 }
 
 ssize_t offsite_read_with_idle_timeout(const struct offsite_command_context *o, int from,

@@ -545,6 +545,12 @@ static int restore(void *context, const char *path)
     return fflush(stdout) == 0 ? CLIENT_OK : CLIENT_FAILED;
 }
 
+int cli_snapshot_restore_offline(const struct cli_call *call,
+                                 const struct cli_recover_options *options, const char *path)
+{
+    return cli_with_bare_file(call, path, restore, &(struct offline_restore){call, options, path});
+}
+
 int cli_snapshot_restore(const struct cli_call *call)
 {
     struct cli_recover_options options = {.id = 0};
@@ -568,9 +574,6 @@ int cli_snapshot_restore(const struct cli_call *call)
     if (access(words.at[0], R_OK) != 0) {
         return cli_file_failed(call, words.at[0], strerrordesc_np(errno), NULL);
     }
-    if (is_online) {
-        return restore_online(call, &options, words.at[0]);
-    }
-    return cli_with_bare_file(call, words.at[0], restore,
-                              &(struct offline_restore){call, &options, words.at[0]});
+    return is_online ? restore_online(call, &options, words.at[0])
+                     : cli_snapshot_restore_offline(call, &options, words.at[0]);
 }

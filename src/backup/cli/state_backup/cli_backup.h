@@ -55,6 +55,14 @@ int cli_backup_groups(const struct client *client, bool stale, int fd, uint64_t 
  * none. */
 bool cli_backup_find_newest(const char *dir_path, char *dest, size_t size);
 
+/* The work of `flotilla backup`, `snapshot restore --data` and `snapshot verify`. */
+int cli_backup_to_directory(const struct client *client, const char *path,
+                            const struct cli_backup_options *options);
+int cli_snapshot_restore_offline(const struct cli_call *call,
+                                 const struct cli_recover_options *options, const char *path);
+int cli_snapshot_verify_file(const struct cli_call *call, const struct machine_table *machine,
+                             const char *path);
+
 int cli_backup(const struct cli_call *call);
 int cli_snapshot_save(const struct cli_call *call);
 int cli_snapshot_restore(const struct cli_call *call);

@@ -201,6 +201,22 @@ static int save_and_rotate_backups(const struct backup_dir *dir,
     return code;
 }
 
+int cli_backup_to_directory(const struct client *client, const char *path,
+                            const struct cli_backup_options *options)
+{
+    struct backup_dir dir = {.client = client, .path = path, .fd = -1};
+    int code = open_backup_dir(&dir);
+    if (code == CLIENT_OK) {
+        cli_progress_start(client->command);
+        code = save_and_rotate_backups(&dir, options);
+        cli_progress_stop();
+    }
+    if (dir.fd >= 0) {
+        (void)close(dir.fd);
+    }
+    return code;
+}
+
 int cli_backup(const struct cli_call *call)
 {
     struct cli_backup_options options = {.keep = CLI_NOT_GIVEN, .timeout_s = CLI_BACKUP_TIMEOUT_S};
@@ -223,15 +239,5 @@ int cli_backup(const struct cli_call *call)
     } else {
         client_find_key(&client);
     }
-    struct backup_dir dir = {.client = &client, .path = args.at[0], .fd = -1};
-    code = open_backup_dir(&dir);
-    if (code == CLIENT_OK) {
-        cli_progress_start(call->title);
-        code = save_and_rotate_backups(&dir, &options);
-        cli_progress_stop();
-    }
-    if (dir.fd >= 0) {
-        (void)close(dir.fd);
-    }
-    return code;
+    return cli_backup_to_directory(&client, args.at[0], &options);
 }

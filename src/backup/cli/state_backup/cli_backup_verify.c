@@ -258,6 +258,14 @@ static int verify_backup(void *context, const char *path)
     return code;
 }
 
+int cli_snapshot_verify_file(const struct cli_call *call, const struct machine_table *machine,
+                             const char *path)
+{
+    struct backup_verification self = {
+        .client = &(struct client){.command = call->title}, .machine = machine, .given_path = path};
+    return cli_with_bare_file(call, path, verify_backup, &self);
+}
+
 int cli_snapshot_verify(const struct cli_call *call, const struct machine_table *machine)
 {
     char newest[PATH_MAX];
@@ -279,7 +287,5 @@ int cli_snapshot_verify(const struct cli_call *call, const struct machine_table 
         }
         path = newest;
     }
-    struct backup_verification self = {
-        .client = &(struct client){.command = call->title}, .machine = machine, .given_path = path};
-    return cli_with_bare_file(call, path, verify_backup, &self);
+    return cli_snapshot_verify_file(call, machine, path);
 }

@@ -60,10 +60,7 @@ static int await_services(const struct restore_plan *plan)
                                      is_ready_or_stuck, &placed_by);
         CLIENT_TRY(offsite_api_get_json(o, target, &service));
         if (!is_ready(service)) {
-            struct offsite_child_process_spec why = offsite_flotilla_child_spec(
-                o, OFFSITE_ARGS("why", offsite_sprintf(o, "/%s", name)), false);
-            why.output = STDOUT_FILENO;
-            (void)offsite_run_child(o, &why);
+            offsite_explain_service(o, name);
             code = client_fail(o->client, CLIENT_FAILED,
                                "the volumes were replaced, but %s does not become ready", name);
         }

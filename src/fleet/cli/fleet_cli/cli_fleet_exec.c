@@ -75,9 +75,9 @@ static int fetch_service_by_name_or_instance(const struct cli_work *work, const 
 }
 
 /* Appends the chosen instance's ID to the tunnel's argument, and returns its node. */
-static int choose_instance(const struct cli_work *work, struct writer *w, uint32_t *ret_node)
+static int choose_instance(const struct cli_work *work, const char *name, struct writer *w,
+                           uint32_t *ret_node)
 {
-    const char *name = work->words.at[0];
     json_t *service = NULL;
     const json_t *best = NULL;
     bool is_instance = false;
@@ -204,50 +204,53 @@ static void run_relay_on_terminal(struct exec_relay *relay)
     (void)close(relay->signals);
 }
 
-static int relay_io_until_command_exits(const struct cli_work *work, struct tunnel_client *tunnel,
-                                        bool has_terminal)
+int cli_fleet_relay_command(const struct client *client, int socket, bool has_terminal)
 {
     struct exec_relay relay = {
-        .socket = tunnel_client_fd(tunnel), .input = STDIN_FILENO, .signals = -1, .exit_code = -1};
+        .socket = socket, .input = STDIN_FILENO, .signals = -1, .exit_code = -1};
     buf_init(&relay.in, 2 * (size_t)EXEC_FRAME_MAX);
     buf_init(&relay.out, 3 * (size_t)EXEC_FRAME_MAX);
     (has_terminal ? run_relay_on_terminal : run_relay)(&relay);
     buf_done(&relay.in);
     buf_done(&relay.out);
-    if (relay.exit_code < 0) {
-        const int code = tunnel_client_finish(tunnel);
-        return client_fail(&work->client, code == CLIENT_OK ? CLIENT_FAILED : code,
-                           "the session ended before the command reported its exit code, so the "
-                           "output may be incomplete; see flotilla ps and flotilla status");
-    }
-    tunnel_client_abort(tunnel);
     text_hide_controls((uint8_t *)relay.note.text, strlen(relay.note.text));
-    return relay.note.text[0] == '\0'
-               ? relay.exit_code
-               : client_fail(&work->client, relay.exit_code, "%s", relay.note.text);
+    return relay.note.text[0] == '\0' ? relay.exit_code
+                                      : client_fail(client, relay.exit_code, "%s", relay.note.text);
+}
+
+int cli_fleet_end_command(const struct client *client, struct tunnel_client *tunnel, int exit_code)
+{
+    if (exit_code >= 0) {
+        tunnel_client_abort(tunnel);
+        return exit_code;
+    }
+    const int code = tunnel_client_finish(tunnel);
+    return client_fail(client, code == CLIENT_OK ? CLIENT_FAILED : code,
+                       "the session ended before the command reported its exit code, so the "
+                       "output may be incomplete; see flotilla ps and flotilla status");
 }
 
 /* ---- the command line ------------------------------------------------------------------------ */
 
-static int exec_command(const struct cli_work *work, char *const *argv, int argc)
+int cli_fleet_start_command(const struct cli_work *work, const struct cli_fleet_command *command,
+                            struct tunnel_client **ret_tunnel)
 {
-    const bool has_terminal =
-        !fleet_options(work)->no_tty && isatty(STDIN_FILENO) == 1 && isatty(STDOUT_FILENO) == 1;
     const char *term = getenv("TERM");
-    struct tunnel_client *tunnel = NULL;
     uint32_t node = 0;
     struct buf argument;
     buf_init(&argument, EXEC_BODY_MAX);
     struct writer w = writer_of(&argument);
-    int code = choose_instance(work, &w, &node);
+    int code = choose_instance(work, command->service, &w, &node);
     write_window_size(&w);
-    write_blob(&w, bytes_of_str(!has_terminal ? "" : term != NULL && *term != 0 ? term : "xterm"));
-    if (fleet_options(work)->user != NULL) {
+    write_blob(&w, bytes_of_str(!command->has_terminal       ? ""
+                                : term != NULL && *term != 0 ? term
+                                                             : "xterm"));
+    if (command->user != NULL) {
         write_u8(&w, 0);
-        write_blob(&w, bytes_of_str(fleet_options(work)->user));
+        write_blob(&w, bytes_of_str(command->user));
     }
-    for (int i = 0; i < argc; i++) {
-        write_raw(&w, bytes_of(argv[i], strlen(argv[i]) + 1));
+    for (const char *const *word = command->argv; *word != NULL; word++) {
+        write_raw(&w, bytes_of(*word, strlen(*word) + 1));
     }
     if (code == CLIENT_OK && w.err != ERR_OK) {
         code = cli_usage(work->call, "the command exceeds the limit of 64 KiB: pass long data on "
@@ -255,11 +258,25 @@ static int exec_command(const struct cli_work *work, char *const *argv, int argc
     }
     if (code == CLIENT_OK) {
         code = tunnel_client_open(&work->client, node, EXEC_TUNNEL_KIND, buf_bytes(&argument),
-                                  &tunnel);
+                                  ret_tunnel);
     }
     buf_done(&argument);
-    CLIENT_TRY(code);
-    return relay_io_until_command_exits(work, tunnel, has_terminal);
+    return code;
+}
+
+static int exec_command(const struct cli_work *work, char *const *argv)
+{
+    const struct cli_fleet_command command = {.service = work->words.at[0],
+                                              .argv = (const char *const *)argv,
+                                              .user = fleet_options(work)->user,
+                                              .has_terminal = !fleet_options(work)->no_tty &&
+                                                              isatty(STDIN_FILENO) == 1 &&
+                                                              isatty(STDOUT_FILENO) == 1};
+    struct tunnel_client *tunnel = NULL;
+    CLIENT_TRY(cli_fleet_start_command(work, &command, &tunnel));
+    const int code =
+        cli_fleet_relay_command(&work->client, tunnel_client_fd(tunnel), command.has_terminal);
+    return cli_fleet_end_command(&work->client, tunnel, code);
 }
 
 /* Returns the number of arguments that are meant for Flotilla: all before "--" or before the second
@@ -301,7 +318,7 @@ int cli_fleet_exec(const struct cli_call *call)
         client_find_key(&work.client);
     }
     CLIENT_TRY(cli_fleet_resolve_service(&work, true));
-    return exec_command(&work, call->argv + first, call->argc - first);
+    return exec_command(&work, call->argv + first);
 }
 
 /* ---- flotilla connect ------------------------------------------------------------------------ */
@@ -317,7 +334,7 @@ static int read_credentials(const struct cli_work *work, struct buf *to)
     struct buf bytes;
     buf_init(&bytes, 2 * (size_t)EXEC_FRAME_MAX);
     struct writer w = writer_of(&bytes);
-    int code = choose_instance(work, &w, &node);
+    int code = choose_instance(work, work->words.at[0], &w, &node);
     write_window_size(&w);
     write_blob(&w, BYTES_LITERAL(""));
     write_raw(&w, BYTES_LITERAL("/bin/sh\0-c\0"));
@@ -389,7 +406,7 @@ static struct tunnel_client *relay_connection(const struct cli_work *work, int f
     buf_init(&argument, EXEC_BODY_MAX);
     struct writer w = writer_of(&argument);
     (void)setsockopt(fd, IPPROTO_TCP, TCP_NODELAY, &(int){1}, sizeof(int));
-    if (choose_instance(work, &w, &node) != CLIENT_OK ||
+    if (choose_instance(work, work->words.at[0], &w, &node) != CLIENT_OK ||
         tunnel_client_relay(&work->client, node, PORT_TUNNEL_KIND, buf_bytes(&argument), fd,
                             &tunnel) != CLIENT_OK) {
         (void)close(fd);

@@ -270,6 +270,24 @@ int cli_fleet_send_action(const struct cli_work *work, const char *name, const c
 void cli_fleet_print_node_warnings(const struct cli_work *work, const json_t *nodes);
 
 int cli_fleet_exec(const struct cli_call *call);
+
+struct tunnel_client;
+
+struct cli_fleet_command {
+    const char *service;     /* the cluster-wide name of a service or an instance */
+    const char *const *argv; /* ends with NULL */
+    const char *user;        /* NULL for that of the instance */
+    bool has_terminal;
+};
+
+/* The steps of `flotilla exec`. */
+int cli_fleet_start_command(const struct cli_work *work, const struct cli_fleet_command *command,
+                            struct tunnel_client **ret_tunnel);
+/* Frees the tunnel. `exit_code` is the result of the next function; -1 is reported as an error. */
+int cli_fleet_end_command(const struct client *client, struct tunnel_client *tunnel, int exit_code);
+/* Relays the standard streams through the tunnel's socket, also in a forked child. Returns the
+ * command's exit code, or -1 if the tunnel has ended first. */
+int cli_fleet_relay_command(const struct client *client, int socket, bool has_terminal);
 int cli_fleet_connect(const struct cli_call *call);
 int cli_fleet_deploy(const struct cli_work *work);
 int cli_fleet_promote(const struct cli_work *work);
