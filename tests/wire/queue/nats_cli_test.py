@@ -16,7 +16,6 @@ from collections.abc import Callable, Iterator
 from typing import Any
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / "lib"))
-import child  # noqa: E402
 import limits  # noqa: E402
 import nats_rig  # noqa: E402
 import rig  # noqa: E402
@@ -353,9 +352,6 @@ def the_consumers_of_a_restore_are_limited() -> None:
         for excess, reason in ((0, "no valid configuration"), (1, "the consumers exceed")):
             archive = start + consumer(size) * 63 + consumer(size + excess) + frame(bytes(5))
             error = restore(link, {"config": {"name": f"LARGE{excess}"}}, archive, 1 << 20)["error"]
-            if child.IS_THREAD_CHECKED and "the stream was deleted" in error["description"]:
-                print(f"# not checked: {reason}; ThreadSanitizer needed over 30 s for the consumers, so the restore counted as stalled")
-                continue
             check(reason in error["description"], error)
 
 

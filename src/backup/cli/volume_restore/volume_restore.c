@@ -400,6 +400,18 @@ int volume_restore_released_command(struct offsite_command_context *o)
     return run_plan(&plan, true);
 }
 
+/* The response to the last chunk comes only after the server has created all consumers. */
+static int restore_stream_within_wait(struct restore_plan plan)
+{
+    struct offsite_command_context o = *plan.o;
+    struct cli_work work = *o.work;
+    work.options.timeout_s =
+        min_u64(max_u64(work.options.timeout_s, o.options->wait_s), UINT32_MAX);
+    o.work = &work;
+    plan.o = &o;
+    return restore_stream(&plan);
+}
+
 int volume_restore_verb(struct offsite_command_context *o)
 {
     const struct offsite_options *options = o->options;
@@ -423,7 +435,7 @@ int volume_restore_verb(struct offsite_command_context *o)
     CLIENT_TRY(backup_grant_hide_other_projects(o));
     CLIENT_TRY(restore_plan_init(o, &plan));
     if (options->stream != NULL || options->secret != NULL) {
-        return options->stream != NULL ? restore_stream(&plan) : restore_secret(&plan);
+        return options->stream != NULL ? restore_stream_within_wait(plan) : restore_secret(&plan);
     }
     for (size_t i = 0; i < o->arg_count; i++) {
         CLIENT_TRY(restore_resolve_argument(&plan, o->args[i], names));

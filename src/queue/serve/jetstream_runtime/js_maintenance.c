@@ -23,7 +23,10 @@ enum {
 /* by this age a stream has certainly reached the local directory */
 #define SEARCH_DELAY  CLK_S(5)
 #define RESTORE_STALL CLK_S(30)
-#define TICK_WAIT_MAX CLK_S(60) /* bounded because the wall clock may be adjusted */
+/* An archive begins with up to JS_SNAPSHOT_CONSUMERS_MAX bytes of consumers, which are stored last.
+ * The stream therefore shows no progress while they arrive. */
+#define RESTORE_START_STALL CLK_S(900)
+#define TICK_WAIT_MAX       CLK_S(60) /* bounded because the wall clock may be adjusted */
 
 static void on_maintenance_timer(struct loop_timer *timer);
 
@@ -95,7 +98,8 @@ static void delete_if_restore_stalled(struct js_group_owner_state *home, struct 
     }
     if (stream->restore_deadline == 0 || stream->restore_progress != state.last + consumers) {
         stream->restore_progress = state.last + consumers;
-        stream->restore_deadline = now + RESTORE_STALL;
+        stream->restore_deadline =
+            now + (stream->restore_progress > 0 ? RESTORE_STALL : RESTORE_START_STALL);
     } else if (now >= stream->restore_deadline) {
         js_delete_unfinished_restore(home->edge, stream->name, stream->id);
     }
