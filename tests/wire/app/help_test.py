@@ -98,6 +98,11 @@ def older_backup_commands_work_but_are_not_listed() -> None:
     check("offsite" not in listed and "backups init" in listed and "backups restore-cluster" in listed, listed)
     for args in (["offsite", "--help"], ["help", "offsite"], ["offsite", "restore-volume", "--help"]):
         check("offsite restore-volume" in WORLD.run(*args).stdout, args)
+    listed += "".join(WORLD.run("help", name).stdout for name in ("volume", "snapshot"))
+    for name in "backup", "snapshot save", "snapshot verify", "volume backup":
+        family, _, word = name.rpartition(" ")
+        check(f"\n  {name}  " not in listed and word not in WORLD.offers(f"flotilla {family} "), f"{name} is listed")
+        check(f"Usage: flotilla {name} " in WORLD.run(*name.split(), "--help").stdout, name)
 
 
 def the_help_of_service_files_is_plain_text_and_has_the_real_defaults():

@@ -161,16 +161,11 @@ static const struct cli_command COMMANDS[] = {
 };
 
 static const char TEXT[] =
-    "A backup is a single verified file that you can take from any node without downtime. It contains\n"
-    "keys, znodes, services, routes, settings and streams, but no logs, and it is not encrypted. You\n"
-    "can restore it into a running cluster or start a new cluster from it. A node with a corrupt disk\n"
-    "is repaired automatically by the other nodes. Use flotilla recover only when quorum is\n"
-    "permanently lost. For backups that include volumes and databases, see flotilla help backups.\n"
-    "  flotilla snapshot save backup.snap\n"
-    "  flotilla backup /mnt/backups          write a dated backup and keep the newest ones\n"
-    "  flotilla snapshot verify /mnt/backups  test the newest backup without starting anything\n"
-    "  systemctl list-timers 'flotilla*'     show the package's daily backup to /var/backups/flotilla\n";
+    "For backups and their restore, see flotilla help backups. The commands below work on the files of\n"
+    "the cluster's state. A node with a corrupt disk is repaired automatically by the other nodes. Use\n"
+    "flotilla recover only when quorum is permanently lost. The package saves the state, without volumes,\n"
+    "to /var/backups/flotilla every night; flotilla snapshot restore reads those files.\n"
+    "  flotilla recover --data /var/lib/flotilla   show what a recovery from this node may lose\n";
 /* clang-format on */
 
-const struct cli_topic CLI_AREA_BACKUP = {"backup", "Backup and recovery", TEXT,
-                                          CLI_ROWS(COMMANDS)};
+const struct cli_topic CLI_AREA_BACKUP = {"backup", "Disaster recovery", TEXT, CLI_ROWS(COMMANDS)};

@@ -79,7 +79,7 @@ static void write_subcommand_list(struct writer *w, const char *family)
     const struct cli_command *command = NULL;
     CLI_WRITE(w, "Commands:\n");
     for (size_t i = 0; (command = cli_command_at(i)) != NULL; i++) {
-        if (cli_subcommand_after_prefix(command, family).len > 0) {
+        if (cli_is_listed(command) && cli_subcommand_after_prefix(command, family).len > 0) {
             cli_write_help_row(w, command->name, COMMAND_COLUMN, command->about);
         }
     }

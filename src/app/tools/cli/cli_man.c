@@ -235,7 +235,8 @@ static const struct cli_command *next_command_on_page(struct bytes word, size_t 
     const struct cli_command *command = NULL;
     do {
         command = cli_command_at((*next)++);
-    } while (command != NULL && !bytes_eq(cli_subcommand_after_prefix(command, ""), word));
+    } while (command != NULL && (!cli_is_listed(command) ||
+                                 !bytes_eq(cli_subcommand_after_prefix(command, ""), word)));
     return command;
 }
 

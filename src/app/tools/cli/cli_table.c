@@ -63,6 +63,9 @@ static const char *const TOPICS[] = {
     "reasons", "offsite",
 };
 
+/* Older commands of listed topics, whose work `flotilla backups` covers. They are unlisted too. */
+static const char *const UNLISTED_COMMANDS[] = {"backup", "snapshot save", "snapshot verify", "volume backup"};
+
 /* Groups of synonymous subcommand names. The words in each of the first INTERCHANGEABLE_GROUPS groups
  * run the same command. The other groups are only used for suggestions. */
 static const char *const SYNONYMS[][4] = {
@@ -115,6 +118,16 @@ static bool is_unlisted(struct bytes first_word)
     return false;
 }
 
+bool cli_is_listed(const struct cli_command *command)
+{
+    for (size_t i = 0; i < COUNT_OF(UNLISTED_COMMANDS); i++) {
+        if (strcmp(command->name, UNLISTED_COMMANDS[i]) == 0) {
+            return false;
+        }
+    }
+    return true;
+}
+
 void cli_list_commands(const struct cli_topic *topic, struct cli_command_list *ret_list)
 {
     ret_list->count = 0;
@@ -124,7 +137,9 @@ void cli_list_commands(const struct cli_topic *topic, struct cli_command_list *r
                 find_topic_in_table(TABLES[i], topic != NULL ? topic->name : TOPICS[t]);
             for (size_t k = 0; part != NULL && k < part->count; k++) {
                 CHECK(ret_list->count < CLI_COMMANDS_MAX);
-                ret_list->at[ret_list->count++] = &part->commands[k];
+                if (topic == NULL || cli_is_listed(&part->commands[k])) {
+                    ret_list->at[ret_list->count++] = &part->commands[k];
+                }
             }
         }
     }
@@ -280,8 +295,12 @@ struct bytes cli_next_word(const char *family, size_t *next)
     for (; *next < all.count; ++*next) {
         struct bytes word = cli_subcommand_after_prefix(all.at[*next], family);
         size_t first = 0;
+        if (!cli_is_listed(all.at[*next])) {
+            continue;
+        }
         while (word.len > 0 &&
-               !bytes_eq(cli_subcommand_after_prefix(all.at[first], family), word)) {
+               (!cli_is_listed(all.at[first]) ||
+                !bytes_eq(cli_subcommand_after_prefix(all.at[first], family), word))) {
             first++;
         }
         if (word.len > 0 && first == *next && (family[0] != '\0' || !is_unlisted(word))) {

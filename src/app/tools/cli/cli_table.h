@@ -40,6 +40,9 @@ const struct cli_topic *cli_topic_at(size_t number);
 const struct cli_command *cli_command_at(size_t number);
 /* Like cli_topic_at, but the unlisted topics of older commands follow the others. */
 const struct cli_topic *cli_any_topic_at(size_t number);
+/* False for an older command that has its own help, but that the list of its topic or family
+ * omits. */
+bool cli_is_listed(const struct cli_command *command);
 /* Returns the table that defines `command`. */
 const struct cli_table *cli_table_of(const struct cli_command *command);
 /* Like error_help_at and error_help_find, but these also cover the reason codes of all
