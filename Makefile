@@ -672,6 +672,8 @@ check-backups: $(MESON_BUILD) check-postgres-ha
 	python3 tests/wire/backup/history_drill.py build/flotilla
 	python3 tests/wire/backup/upgrade_drill.py build/flotilla
 	python3 tests/wire/backup/space_drill.py build/flotilla
+	python3 tests/wire/backup/project_token_drill.py build/flotilla
+	python3 tests/wire/queue/slow_restore_drill.py build/flotilla
 
 check-postgres-ha: $(MESON_BUILD)
 	ninja -C build flotilla

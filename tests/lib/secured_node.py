@@ -12,15 +12,15 @@ from rig import check
 
 
 class SecuredNode:
-    """`listeners` are the flags of further listeners, which get free ports."""
+    """`listeners` are the flags of further listeners, which get free ports on the first node."""
 
-    def __init__(self, program: pathlib.Path, *listeners: str) -> None:
+    def __init__(self, program: pathlib.Path, *listeners: str, node_count: int = 1) -> None:
         names = ("nats", *listeners)
         self.program = program
         self.ports: dict[str, int] = dict(zip(names, rig.free_ports(len(names))))
         self.admin_token = ""
-        self.fleet: Fleet = Fleet(str(program), 1, lambda number: {
-            "secret_file": self.fleet.root / "secret", **{name: f"127.0.0.1:{port}" for name, port in self.ports.items()}})
+        self.fleet: Fleet = Fleet(str(program), node_count, lambda number: {
+            "secret_file": self.fleet.root / "secret", **{name: f"127.0.0.1:{port}" for name, port in self.ports.items() if number == 1}})
         subprocess.run([program, "secret", "new", self.fleet.root / "secret"], check=True, capture_output=True)
 
     def __enter__(self) -> "SecuredNode":
