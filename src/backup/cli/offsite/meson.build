@@ -9,6 +9,7 @@ cli_sources += files(
   'offsite_replay.c',
   'offsite_repository.c',
   'offsite_restic.c',
+  'offsite_results.c',
   'offsite_retention.c',
   'offsite_volume.c',
 )

@@ -248,7 +248,9 @@ int offsite_init_repository(struct offsite_command_context *o);
 /* With the location "cluster:", restic can run only after offsite_select_backup, or within
  * offsite_for_each_repository. Both also work with any other location. */
 bool offsite_is_cluster_location(const struct offsite_command_context *o);
-/* Returns the node or the location of the repository, as far as the caller may know it. */
+/* Returns the node or the location of the repository, as the volumes' records name it. */
+const char *offsite_recorded_place(struct offsite_command_context *o);
+/* Returns as much of that as the caller may know, for messages. */
 const char *offsite_where(struct offsite_command_context *o);
 const char *offsite_copies_sftp_option(struct offsite_command_context *o);
 
@@ -269,10 +271,6 @@ int offsite_annotate_parts(struct offsite_command_context *o, const json_t *inde
  * warns. Fails if there is no such backup. */
 int offsite_avoid_failed_part(struct offsite_command_context *o, json_t *parts,
                               const char *const *volumes, size_t count);
-/* Marks the twins of the volume's part on the reachable nodes, so that a restore avoids them also
- * while the node with the verified part is down. */
-void offsite_mark_twins_as_failed(struct offsite_command_context *o, const json_t *index,
-                                  const char *volume);
 /* Runs offsite_backup for the off-site repository, or for each node's repository. */
 int offsite_back_up_to_location(struct offsite_command_context *o);
 
@@ -283,6 +281,12 @@ int offsite_prepare_archive(struct offsite_command_context *o, const json_t *vol
 /* Makes `o` use the repository on that node, unless `host` is 0. */
 int offsite_select_host(struct offsite_command_context *o, uint32_t host);
 
+/* ---- offsite_results.c ----------------------------------------------------------------------- */
+
+/* Marks the twins of the volume's part on the reachable nodes, so that a restore avoids them also
+ * while the node with the verified part is down. */
+void offsite_mark_twins_as_failed(struct offsite_command_context *o, const json_t *index,
+                                  const char *volume);
 /* Takes `result`, and stores it as the volume's record of this kind. Only warns of a failure. */
 void offsite_put_record(struct offsite_command_context *o, const char *kind, const char *volume,
                         json_t *result);
