@@ -65,13 +65,16 @@ restore() {
     await_server
     rm -f /dev/shm/restored /dev/shm/settings
     PGOPTIONS="$PGOPTIONS -c timescaledb.restoring=on"
-    awk -v setting="$SETTING" -v own="ALTER ROLE $PGUSER WITH " -v version="$(sql -c 'SHOW server_version_num')" '
+    awk -v has_restrict="$(psql --help=commands | grep -c '\\restrict')" \
+        -v setting="$SETTING" -v own="ALTER ROLE $PGUSER WITH " -v version="$(sql -c 'SHOW server_version_num')" '
         BEGIN { print "CREATE TEMP TABLE kept AS SELECT oid, rolpassword FROM pg_authid;" }
         copying { copying = $0 != "\\."; rows += copying; print; next }
         /^COPY .* FROM stdin;$/ { copying = 1 }
         # pg_dump writes this line since version 17, and older servers reject it.
         /^SET transaction_timeout = 0;$/ && previous ~ /^SET idle_in_transaction/ { next }
         { previous = $0 }
+        # It writes these since August 2025, and an older psql rejects them.
+        !has_restrict && /^\\(un)?restrict [a-zA-Z0-9]+$/ { next }
         /^REFRESH MATERIALIZED VIEW / { print "RESET search_path;" }
         !connected && index($0, setting) == 1 {
             print substr($0, length(setting) + 1) >"/dev/shm/settings"
@@ -307,7 +310,8 @@ cancel_upgrade() {
 # process that waits for its lock is a child of the server.
 prepare_upgrade() {
     [ "$1" != "$(own_version)" ] || return 0
-    [ -e /dev/shm/has-login ] || [ -e "$PGDATA/has_superuser" ] || fail 'First deploy the key "database" with the running version.'
+    { [ -z "${GROUP:-}" ] && [ -e /dev/shm/has-login ]; } || [ -e "$PGDATA/has_superuser" ] ||
+        fail 'First deploy the key "database" with the running version. With "ha", also rename a role "postgres" of your own.'
     [ "$(sql -c 'SHOW hba_file')" = "$PGDATA/pg_hba.conf" ] ||
         fail "The setting hba_file prevents the upgrade from shutting out clients. Remove it first."
     check_dumpable

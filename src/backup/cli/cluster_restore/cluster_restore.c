@@ -620,8 +620,12 @@ static int use_newer_partial_backup(const struct cluster_restore *r)
         return CLIENT_OK;
     }
     const char *id = client_text(newest, "short_id");
-    CLIENT_TRY(offsite_read_backup_index(o, id, &index));
-    CLIENT_TRY(offsite_annotate_parts(o, index));
+    if (offsite_read_backup_index(o, id, &index) != CLIENT_OK ||
+        offsite_annotate_parts(o, index) != CLIENT_OK) {
+        return client_fail(o->client, CLIENT_OK,
+                           "warning: backup %s is unreadable, so its newer data is not restored",
+                           id);
+    }
     json_t *newer = json_object_get(index, "volumes");
     OFFSITE_FOREACH_KEY (at, newer) {
         const char *name = json_object_iter_key(at);

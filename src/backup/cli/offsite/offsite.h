@@ -457,15 +457,15 @@ int offsite_post_action_to_services(struct offsite_command_context *o, json_t *n
                                     const char *action);
 /* Removes a member, and waits until it has left. */
 int offsite_remove_member(struct offsite_command_context *o, uint64_t id);
-/* Replaces each volume that is a key of `parts` with its part, on the member whose name `nodes` has
- * for that key. The volumes' services must have been stopped. */
-int offsite_replace_volumes(struct offsite_command_context *o, json_t *parts, const json_t *nodes);
 /* Polls `target` until `is_done` returns true for its response, for at most --wait. */
 int offsite_poll_api_until(struct offsite_command_context *o, const char *what, const char *target,
                            bool (*is_done)(const json_t *response, const void *context),
                            const void *context);
 
-/* The steps of offsite_replace_volumes. `targets` has an object for each volume, with "node", and
+/* In a target: true if its dump did not load, as opposed to a failed transfer. */
+#define OFFSITE_LOAD_HAS_FAILED "load_has_failed"
+
+/* The steps that replace volumes. `targets` has an object for each volume, with "node", and
  * optionally with "part", the "service" that loads its dump, and the "project" of a new volume. */
 
 /* Fails unless each dump has a service that can load it. Changes nothing. */

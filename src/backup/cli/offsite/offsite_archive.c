@@ -574,13 +574,14 @@ static bool plan_keys_before_load(json_t *targets)
     return has_keys;
 }
 
-/* Some databases initialize only an empty directory. The first dump that has its keys in place, but
- * has no result yet, is the one that has failed. Returns false if there is none. */
+/* Some databases initialize only an empty directory. Returns false if the staging has failed for
+ * another reason than a load with saved keys. */
 static bool drop_keys_of_failed_load(json_t *targets)
 {
     OFFSITE_FOREACH_KEY (at, targets) {
-        json_t *part = json_object_get(json_object_iter_value(at), "part");
-        if (replaced_keys_of(part) == NULL && json_object_del(part, KEYS_BEFORE_LOAD) == 0) {
+        json_t *target = json_object_iter_value(at);
+        if (json_is_true(json_object_get(target, OFFSITE_LOAD_HAS_FAILED)) &&
+            json_object_del(json_object_get(target, "part"), KEYS_BEFORE_LOAD) == 0) {
             offsite_print("volume %s: the load with the saved key has failed, so the dump is "
                           "loaded on an empty volume",
                           json_object_iter_key(at));

@@ -648,6 +648,11 @@ static int take_backup(struct backup_run *run)
     if (o->partial == NULL && (o->options->logs || json_member_is_true(o->repository, "logs"))) {
         back_up_logs_of_all_nodes(run, members);
     }
+    if (o->partial != NULL && run->failed[0] != '\0') { /* it would displace a good backup */
+        return client_fail(o->client, CLIENT_FAILED,
+                           "no backup was stored, because there is no new copy of %s",
+                           run->failed + 2);
+    }
     CLIENT_TRY(store_main_snapshot(run, &id));
     offsite_record_backup(o, run->index, id);
     if (run->failed[0] != '\0') {

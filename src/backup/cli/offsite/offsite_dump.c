@@ -47,10 +47,7 @@ static struct offsite_child_process_spec recipe_command_spec(struct offsite_comm
                                                              const char *service,
                                                              const struct recipe_command *command)
 {
-    const struct recipe_file *file = recipe_find_file(command->recipe, ".sh");
-    const char *script =
-        file != NULL ? (const char *)file->content.data
-                     : "echo 'This version of Flotilla does not have the recipe.' >&2; exit 1";
+    const char *script = recipe_script(command->recipe);
     return offsite_shell_spec(
         o, service, offsite_sprintf(o, "set -- %.*s; %s", BYTES_PRINT(command->arguments), script));
 }

@@ -302,6 +302,7 @@ static int load_dump(struct offsite_command_context *o, json_t *targets, const c
         code = offsite_start_loader(o, &loader);
         code = code == CLIENT_OK ? offsite_load_dump(o, &loader, label, part) : code;
     }
+    (void)json_object_set(target, OFFSITE_LOAD_HAS_FAILED, json_boolean(code != CLIENT_OK));
     const int removed = offsite_remove_loader(o, loader.name);
     CLIENT_TRY(code != CLIENT_OK ? code : removed);
     return offsite_add_files_after_load(o, label, part, cli_fleet_uint_field(target, "node_id"),
@@ -365,19 +366,4 @@ int offsite_switch_volumes(struct offsite_command_context *o, json_t *targets, i
     /* Even the first commit may have been applied although its request has failed. */
     *ret_may_be_mixed = is_one_by_one && code != CLIENT_OK && json_object_size(targets) > 1;
     return code;
-}
-
-int offsite_replace_volumes(struct offsite_command_context *o, json_t *parts, const json_t *nodes)
-{
-    json_t *targets = offsite_keep_json_until_exit(o, json_object());
-    bool may_be_mixed = false;
-    OFFSITE_FOREACH_KEY (at, parts) {
-        const char *volume = json_object_iter_key(at);
-        json_t *part = json_object_iter_value(at);
-        (void)json_object_set_new(targets, volume,
-                                  json_pack("{s:O,s:s,s:s}", "part", part, "node",
-                                            client_text(nodes, volume), "service",
-                                            client_text(part, "service")));
-    }
-    return offsite_switch_volumes(o, targets, offsite_stage_volumes(o, targets), &may_be_mixed);
 }

@@ -215,9 +215,11 @@ static int expire_in_repository(struct offsite_command_context *o, void *context
 int wal_archive_expire(struct offsite_command_context *o, clk_ms completed_ms)
 {
     struct expiry expiry = {0};
-    struct wal_progress begun = {.first_ms = completed_ms, .last_ms = 1};
     json_t *volumes = NULL;
     const bool is_overdue = loop_wall_clock() - completed_ms >= WAL_CHAIN_DAY_MS;
+    /* The long attempt counts even if it is cut off, so that it happens only once a day. */
+    struct wal_progress begun = {.first_ms = is_overdue ? loop_wall_clock() : completed_ms,
+                                 .last_ms = 1};
     (void)gethostname(begun.chain, sizeof(begun.chain) - 1);
     /* If the deletion hangs or crashes, the next archiver must not begin with it again. */
     wal_archive_record(o, BACKUP_WHOLE_ARCHIVE, &begun, "");
