@@ -31,8 +31,7 @@ static const json_t *find_ready_instance(const json_t *service)
 static int start_operation(const struct client *client, const json_t *instance, const char *version,
                            struct tunnel_client **ret_tunnel)
 {
-    const char *script =
-        (const char *)recipe_find_file(BYTES_LITERAL("postgres-1"), ".sh")->content.data;
+    const char *script = recipe_script(BYTES_LITERAL("postgres-1"));
     const char *const args[] = {"/bin/sh",         "-c",    "eval \"$3\"", "sh",
                                 "prepare_upgrade", version, script};
     BUF_LOCAL(argument, EXEC_BODY_MAX);

@@ -343,13 +343,17 @@ static bool is_member(const struct deploy_service_definition *s)
     return s->manifest.place.replica_group.len > 0;
 }
 
-/* A database that loses "ha" succeeds its members. One that gets "ha" has no predecessor, because
- * its server's name stays for the proxy, but a node must also know that this server stops. */
+/* A database that loses "ha" succeeds its members. The first member of one that gets "ha" succeeds
+ * the server, whose name the proxy takes later in the same deployment. */
 static void succeed_former_servers(const struct deploy_command *d,
                                    struct deploy_service_definition *s)
 {
     s->predecessors = s->predecessors != NULL ? s->predecessors : json_object();
-    JSON_IN_FOREACH (service, is_member(s) ? NULL : json_object_get(d->deployed, "services")) {
+    if (is_member(s)) {
+        (void)json_object_set(s->predecessors, s->conversion.former_server, json_false());
+        return;
+    }
+    JSON_IN_FOREACH (service, json_object_get(d->deployed, "services")) {
         const struct bytes name = json_member_text(service, "short_name");
         if (cli_deploy_is_orphan(d, service) && bytes_has_prefix(name, s->database) &&
             name.len == s->database.len + 2 && name.data[name.len - 2] == '-' &&
@@ -431,15 +435,11 @@ static int release_with_database_upgrades(struct deploy_command *d)
         code = begin_database_upgrade(d, &d->services[i], &children[i]);
     }
     const bool is_dumped = code == CLIENT_OK;
-    for (const struct deploy_service_definition *s = d->services; s < d->services + d->count; s++) {
-        if (code == CLIENT_OK && changes_ha(s) && is_member(s)) {
-            code = cli_fleet_complete_action(&s->work, s->conversion.former_server, "stop");
-        }
-    }
     code = code == CLIENT_OK ? cli_deploy_release(d) : code;
     for (size_t i = 0; i < d->count; i++) {
         database_upgrade_end(children[i]);
-        if (is_dumped && code != CLIENT_OK && changes_ha(&d->services[i])) {
+        if (is_dumped && code != CLIENT_OK && changes_ha(&d->services[i]) &&
+            !is_member(&d->services[i])) {
             start_former_servers(&d->services[i]);
         }
     }

@@ -156,7 +156,9 @@ struct deployment_service {
     /* The services that must serve first; names without a row are ignored. A job is run if a
      * released service lists it here. The planner reads `sidecar_of` from the manifest. */
     struct bytes after;
-    struct bytes predecessors; /* removed services that must end before this one starts */
+    /* The services that must end before this one starts. The deployment removes them, or releases
+     * them later without the volume that they hand over. */
+    struct bytes predecessors;
     /* A fingerprint of the service's migrations. If it is empty or has changed, the service's
      * `release` command or job run counts as a move to a new schema. */
     struct bytes schema;

@@ -187,7 +187,8 @@ static void classify_instances(struct group_reconciliation *k)
     k->batch = (uint32_t)max_u64(k->is_urgent && !k->stops_first ? group->count : k->batch, 1);
 }
 
-/* An adopted instance is ready before it has the new password, which its clients are about to get. */
+/* An adopted instance is ready before it has the new password, which its clients are about to
+ * get. */
 static bool accepts_its_password(const struct rollout_instance *instance)
 {
     const struct rollout_release *release = instance->release;

@@ -306,7 +306,12 @@ static enum err plan_predecessors(struct project_request *self, const struct sub
     struct api_service_change *change = NULL;
     for (void *at = json_object_iter(all); at != NULL; at = json_object_iter_next(all, at)) {
         const struct bytes name = bytes_of_str(json_object_iter_key(at));
-        TRY(plan_removal(self, name, json_is_true(json_object_iter_value(at))));
+        const struct api_service_change *old = find_change(self, name);
+        const bool is_only_stopped = s->upgrades_database && old != NULL &&
+                                     old->row.action == DEPLOYMENT_RELEASE &&
+                                     !bytes_eq(name, s->row.name);
+        TRY(is_only_stopped ? ERR_OK
+                            : plan_removal(self, name, json_is_true(json_object_iter_value(at))));
         TRY(find_change(self, name) != NULL ? buf_append(&list, bytes_of(name.data, name.len + 1))
                                             : ERR_OK);
     }

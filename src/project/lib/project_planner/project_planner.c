@@ -31,10 +31,13 @@ static bool end_predecessors(struct project_plan *p, struct planned_service *s)
     bool have_ended = true;
     for (struct planned_service *old; (old = planner_next_listed(p, &list)) != NULL;) {
         const bool removes = old->row.action == DEPLOYMENT_REMOVE_FIRST;
-        if (!old->member.exists || (!removes && old->row.action != DEPLOYMENT_REMOVE)) {
+        const bool is_removed = removes || old->row.action == DEPLOYMENT_REMOVE;
+        if (!old->member.exists || !(is_removed || planner_is_unreleased(old))) {
             continue;
         }
-        begin_change(old);
+        if (is_removed) {
+            begin_change(old);
+        }
         if (removes ? !old->member.service.removed : !old->member.service.stopped) {
             planner_send_order(p, old, removes ? FLEET_REMOVE : FLEET_STOP);
         } else if (!removes && !old->has_processes) {
@@ -239,6 +242,8 @@ static bool resume_predecessors(struct project_plan *p, struct planned_service *
         if (old->row.action == DEPLOYMENT_REMOVE &&
             old->next.progress.state == DEPLOYMENT_SERVICE_ROLLING) {
             old->next.progress.state = DEPLOYMENT_SERVICE_REVERTED;
+            planner_send_order(p, old, FLEET_START);
+        } else if (planner_is_unreleased(old) && old->member.service.stopped) {
             planner_send_order(p, old, FLEET_START);
         }
     }

@@ -63,6 +63,8 @@ struct planned_service *planner_find(const struct project_plan *p, struct bytes 
 struct planned_service *planner_next_listed(const struct project_plan *p, struct bytes *list);
 /* True if the project has made no progress for longer than the service needs to start or stop. */
 bool planner_is_overdue(const struct project_plan *p, const struct planned_service *s);
+/* True if the deployment has a release for the service, but has not begun it. */
+bool planner_is_unreleased(const struct planned_service *s);
 void planner_fail(struct planned_service *s, struct bytes reason);
 void planner_send_order(struct project_plan *p, struct planned_service *s,
                         enum fleet_operation operation);

@@ -219,6 +219,24 @@ static void revert_service(struct project_plan *p, struct planned_service *s)
     }
 }
 
+/* Starts the predecessors that were stopped ahead of their own release. Their successors must have
+ * ended. Returns false if there is none. */
+static bool resume_unreleased_predecessors(struct project_plan *p)
+{
+    bool has_started = false;
+    SERVICES_FOREACH (p, s) {
+        struct bytes list = s->row.predecessors;
+        for (struct planned_service *old; (old = planner_next_listed(p, &list)) != NULL;) {
+            if (planner_is_unreleased(old) && old->member.service.stopped &&
+                !old->member.service.removed) {
+                planner_send_order(p, old, FLEET_START);
+                has_started = true;
+            }
+        }
+    }
+    return has_started;
+}
+
 void planner_roll_back(struct project_plan *p)
 {
     bool is_done = true;
@@ -238,5 +256,6 @@ void planner_roll_back(struct project_plan *p)
             revert_service(p, s);
         }
     }
+    is_done = is_done && !resume_unreleased_predecessors(p);
     p->next.state = is_done ? DEPLOYMENT_ROLLED_BACK : p->next.state;
 }

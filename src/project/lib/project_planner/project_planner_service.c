@@ -121,6 +121,11 @@ struct planned_service *planner_next_listed(const struct project_plan *p, struct
     return found;
 }
 
+bool planner_is_unreleased(const struct planned_service *s)
+{
+    return s->row.action == DEPLOYMENT_RELEASE && s->next.progress.release == 0;
+}
+
 bool planner_is_overdue(const struct project_plan *p, const struct planned_service *s)
 {
     const struct manifest *m = &s->manifest;

@@ -303,6 +303,25 @@ static void a_predecessor_stops_first_and_resumes_if_its_successor_fails(void **
     EXPECT("halted", "db4 api4 ");
 }
 
+static void a_service_that_hands_over_its_volume_stops_first_and_is_released_last(void **state)
+{
+    (void)state;
+    SUBMIT({"old", .version = 1});
+    EXPECT("succeeded", "old1 ");
+    for (int is_atomic = 0; is_atomic <= 1; is_atomic++) {
+        OK(submit_file(is_atomic, FILE_OF(DB(2, CRASHES, .row.predecessors = NAMES("old")),
+                                          {"old", .version = 2, .row.after = NAMES("db")})));
+        RUN_UNTIL(shop.events[0] != '\0');
+        assert_true(is_stopped("old"));
+        EXPECT(is_atomic ? "rolled_back" : "failed", "db2 ");
+        assert_false(is_stopped("old"));
+    }
+    SUBMIT(DB(3, .row.predecessors = NAMES("old")),
+           {"old", .version = 3, .row.after = NAMES("db")});
+    EXPECT("succeeded", "db3 old3 ");
+    assert_false(is_stopped("old"));
+}
+
 static void a_cycle_of_needs_does_not_block_a_rollback(void **state)
 {
     (void)state;
@@ -701,6 +720,7 @@ int main(void)
         CASE(the_first_edition_supersedes_and_rolls_back_only_on_request),
         CASE(new_values_follow_the_order_without_a_migration_and_outlast_a_rollback),
         CASE(a_predecessor_stops_first_and_resumes_if_its_successor_fails),
+        CASE(a_service_that_hands_over_its_volume_stops_first_and_is_released_last),
         CASE(a_cycle_of_needs_does_not_block_a_rollback),
         CASE(a_lock_rejects_and_cancels_deployments),
         CASE(the_queue_and_the_history_are_bounded_but_keep_what_a_rollback_needs),
