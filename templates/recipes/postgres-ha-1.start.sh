@@ -4,7 +4,7 @@ set -e
 umask 077
 cd /var/lib/postgresql
 fail() { echo "$*" >&2; exit 1; }
-identify() { od -An -N8 -tu8 pgdata/global/pg_control 2>/dev/null | tr -d ' '; } # in every version
+identify() { od -An -N8 -tu8 "${1:-pgdata}/global/pg_control" 2>/dev/null | tr -d ' '; } # in every version
 others=$(printf '%s\n' "$GROUP-a" "$GROUP-b" "$GROUP-c" | grep -vx "${MEMBER:?}")
 
 # Runs SQL as the superuser, on the primary.
@@ -12,14 +12,6 @@ on_primary() {
   PGPASSWORD=$login_password PGOPTIONS='-c default_transaction_read_only=off -c synchronous_commit=local' \
     psql -XAtq -v ON_ERROR_STOP=1 -U "$login" -h "/tmp,$(echo "$others" | paste -sd ,)" \
     -d 'dbname=postgres target_session_attrs=read-write connect_timeout=2'
-}
-
-# Each member does this once, so that it never sets a password that has changed since it started.
-set_login() {
-  on_primary <<'SQL'
-\set password `printf %s "$POSTGRES_PASSWORD"`
-ALTER ROLE app PASSWORD :'password';
-SQL
 }
 
 # A pasted group has no role "postgres", unless its users have made one, which then stays theirs.
@@ -41,14 +33,6 @@ create_new() {
 CREATE ROLE app LOGIN CREATEDB PASSWORD E'$(printf %s "$POSTGRES_PASSWORD" | od -An -v -tx1 | tr -d '\n' | sed 's/ /\\x/g')';
 
 CREATE DATABASE app OWNER app;
-SQL
-  # Only a superuser can create these extensions.
-  postgres --single -j -c exit_on_error=on -D pgdata.new app >/dev/null <<'SQL'
-DO $$DECLARE wanted name; BEGIN
-  FOR wanted IN SELECT name FROM pg_available_extensions WHERE name IN ('postgis', 'vector') LOOP
-    EXECUTE format('CREATE EXTENSION %I', wanted);
-  END LOOP;
-END$$
 SQL
   touch pgdata.new/has_superuser
 }
@@ -90,6 +74,9 @@ another_runs() {
   done
   return 1
 }
+# Arguments: a member, and changes to the settings that Patroni stores for the group.
+patch_group() { curl -fs -m 10 -o /dev/null -u "patroni:$PATRONI_RESTAPI_PASSWORD" -X PATCH -d "$2" "http://$1:8008/config"; }
+RESUME='{"pause": null}'
 # Arguments: a member, a role and its password.
 can_replicate() { PGPASSWORD=$3 psql -X -h "$1" -U "$2" -d 'replication=true connect_timeout=2' -c IDENTIFY_SYSTEM >/dev/null 2>&1; }
 
@@ -163,6 +150,12 @@ if [ -e $upgrade/from ] && [ "$(cat $upgrade/from)" != "ha-$PG_MAJOR" ]; then
 fi
 rm -rf $upgrade pgdata.new
 
+# The database has returned to the data that this member had before a restore or a conversion.
+if [ ! -e pgdata ] && [ -e replaced ] && [ "$(identify replaced)" = "$(get current)" ]; then
+  mv replaced pgdata
+  touch paused
+fi
+
 id=$(get current) last=$(get "$MEMBER") deadline=$(($(date +%s) + 60))
 [ "$MEMBER" != "$GROUP-a" ] || [ -n "$id$(identify)" ] || initialize
 own=$(identify)
@@ -183,7 +176,13 @@ if [ -n "$own" ] && [ "$own" != "$id" ]; then
   fi
 fi
 if [ -z "$own" ]; then
+  # An upgrade may have paused the group, and then lost the machine with its dump.
+  if [ "$MEMBER" = "$GROUP-a" ] && [ "$last" = "$id" ] && get "$id/config" "$KEYS" | grep -q '"pause": *true'; then
+    for other in $others; do ! patch_group "$other" "$RESUME" || break; done
+  fi
   until another_runs; do
+    [ "$(date +%s)" -lt $deadline ] || [ ! -e replaced ] ||
+      fail "No member with the restored or converted data is running. If its machine is lost, $PWD/replaced has the data from before. To use that, run: flotilla kv put $keys/current $(identify replaced)"
     [ "$(date +%s)" -lt $deadline ] ||
       fail "No member with data is running. Start one, or restore a backup. To start empty, run: flotilla kv delete $keys/current"
     sleep 1
@@ -251,13 +250,9 @@ leave_pasted_login() {
   for member in 127.0.0.1 $others; do
     until can_replicate "$member" postgres "$SUPERUSER_PASSWORD"; do sleep 2; done
   done
+  until patch_group 127.0.0.1 '{"failsafe_mode": true}'; do sleep 2; done
   configure postgres "$SUPERUSER_PASSWORD"
   kill -HUP $$
-}
-
-resume() {
-  curl -fs -m 10 -o /dev/null -u "patroni:$PATRONI_RESTAPI_PASSWORD" -X PATCH -d '{"pause": null}' http://127.0.0.1:8008/config &&
-    rm paused
 }
 
 configure postgres "$SUPERUSER_PASSWORD"
@@ -270,7 +265,7 @@ elif [ ! -e pgdata/has_superuser ]; then
   configure app "$POSTGRES_PASSWORD"
 fi
 {
-  until set_superuser 2>/dev/null && set_login; do sleep 0.5; done
+  until set_superuser 2>/dev/null; do sleep 0.5; done
   [ "$login" = postgres ] || leave_pasted_login
   until pg_isready --quiet; do sleep 2; done
   touch pgdata/has_superuser
@@ -280,7 +275,9 @@ while sleep 1; do
     rm rejoining
     sync -f .
   fi
-  if [ -e paused ] && [ ! -e pgdata.unused ] && [ ! -e $upgrade ]; then resume || true; fi
+  if [ -e paused ] && [ ! -e pgdata.unused ] && [ ! -e $upgrade ]; then
+    ! patch_group 127.0.0.1 "$RESUME" || rm paused
+  fi
 done &
 while sleep 20; do
   [ ! -e pgdata/has_superuser ] || login=postgres login_password=$SUPERUSER_PASSWORD

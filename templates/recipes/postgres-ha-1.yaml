@@ -6,13 +6,14 @@
   scale: 3
   after: {{name}}-c
   provides:
-    DATABASE_URL: &url postgresql://app:${secret:{{name}}-password|url}@${{{NAME}}_HOST}:${{{NAME}}_PORT}/app
+    DATABASE_URL: &url postgresql://app${secret:{{name}}-password|login_suffix}:${secret:{{name}}-password|url}@${{{NAME}}_HOST}:${{{NAME}}_PORT}/app
     {{NAME}}_URL: *url
     SPRING_DATASOURCE_URL: jdbc:postgresql://${{{NAME}}_HOST}:${{{NAME}}_PORT}/app
-    SPRING_DATASOURCE_USERNAME: app
+    SPRING_DATASOURCE_USERNAME: app${secret:{{name}}-password|login_suffix}
     SPRING_DATASOURCE_PASSWORD: secret:{{name}}-password
   # flotilla connect prints the user and the password in its URL.
   env: {GROUP: '{{name}}', POSTGRES_USER: app, POSTGRES_PASSWORD: 'secret:{{name}}-password'}
+  password: {variable: POSTGRES_PASSWORD}
   health: {ready: {run: 'wget -q -O /dev/null http://127.0.0.1:8008/ready', every: 5s, fails: 12}}
   rollout: {steps: none, watch: off}
   run: '@postgres-ha-1.proxy.sh'
@@ -44,6 +45,7 @@
     PATRONI_RESTAPI_USERNAME: patroni
     PATRONI_RESTAPI_PASSWORD: secret:{{name}}-patroni-password
     PATRONICTL_CONFIG_FILE: /tmp/patroni.yaml
+  password: {variable: POSTGRES_PASSWORD, apply: flotilla-recipe postgres-password-1}
   # A new member first copies the whole database.
   health: {ready: {run: pg_isready --host 127.0.0.1}, start: 24h}
   rollout: {watch: off, deadline: 24h}
