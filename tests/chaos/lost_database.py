@@ -174,6 +174,7 @@ def an_unreachable_target_is_listed_and_leaves_a_known_gap() -> None:
         wait_until("the problem has ended", lambda: not listed(), LIMIT_S, 2)
         now = archive(site)
         check(now["id"] != first["id"] and now["gap_start"] < in_gap < now["gap_end"], f"the gap is not recorded: {now}")
+        check("Newest gap in the archive of shop-db-data: from" in site.flotilla("backups", "status"), "the status does not name the gap")
         check("does not cover that time" in site.flotilla("backups", "restore", "shop/db", "--at", in_gap, "--yes", expected=1), "the gap was restored")
         site.flotilla("backups", "restore", "shop/db", "--at", await_archive(site), "--yes")
         check(sql(site, "SELECT count(*) FROM rows") == ["12"], "the new base backup lacks the rows of the gap")

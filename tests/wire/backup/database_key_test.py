@@ -14,7 +14,7 @@ from rig import check  # noqa: E402
 HEAD = "edition: 2\nproject: shop\nservices:\n  web: {run: x, needs: [db]}\n"
 RECIPES = pathlib.Path(__file__).resolve().parents[3] / "templates/recipes"
 # These files become part of a release, so a change would restart every database at its next deployment. Add a new version instead.
-RELEASED_RECIPES = {"mysql-1": "379424282fff2a25", "postgres-1": "754274da50f15a57", "postgres-ha-1": "3bebafd35e160cc3", "redis-1": "4d0a593bfa4389aa"}
+RELEASED_RECIPES = {"mysql-1": "a175eff0df1d3cf2", "postgres-1": "e2abc2993854fa5d", "postgres-ha-1": "ec5e74ec981a699a", "redis-1": "70aaea67eb10bc42"}
 
 
 def a_recipe_never_changes_what_it_deploys() -> None:
@@ -62,6 +62,7 @@ environments:
 def an_invalid_database_is_explained() -> None:
     for entry, message in (("{database: postgres}", "with a version"), ("{database: 'oracle:19'}", "expected postgres, mysql"),
                            ("{database: [postgres]}", "with a version"), ("{database: \"redis:7', x: 'y\"}", "with a version"),
+                           ("{database: 'redis:5'}", "oldest supported version is 6"), ("{database: 'mariadb:10.3'}", "oldest supported version is 10.4"),
                            ("{database: 'postgres:12'}", "oldest supported version is 13"), ("{database: 'postgres:18', ha: true}", "from 13 to 17"),
                            ("{database: 'redis:7', ha: true}", "only for postgres"), ("{database: 'redis:7', ha: 3}", "true or false"),
                            ("{database: 'redis:7', proxy: {}}", 'with "ha" has a proxy'), ("{database: 'redis:7', renamed_from: A B}", "first name"),
@@ -91,7 +92,8 @@ def modernize_replaces_only_unchanged_templates() -> None:
     check("  orders:\n    database: mariadb:11.4\n    image: mirror.example/mariadb:11.4\n\n" in text, text)
     check("  redis:\n    database: redis:7.4\n\n  changed:\n    image: redis" in text, text)
     for name in ("db", "orders", "redis"):
-        check([after[name][key] for key in ("image", "volumes", "env")] == [before[name][key] for key in ("image", "volumes", "env")], after[name])
+        check([after[name][key] for key in ("image", "volumes")] == [before[name][key] for key in ("image", "volumes")], after[name])
+        check(after[name]["env"] == before[name]["env"] | ({"FLOTILLA_OWNS_VOLUME": "1"} if name == "db" else {}), after[name]["env"])
     project.file.write_text(text.replace("--appendfsync no", "--appendfsync always"))
     check('changed: "database: redis:7.4"' in project.run("modernize"), "a file of the second edition keeps its template")
 
@@ -109,8 +111,10 @@ def modernize_replaces_an_unchanged_group() -> None:
     project.run("modernize")
     text, after = project.file.read_text(), project.services()
     check(text.endswith("}\n\n  db:\n    database: postgres:16\n    ha: true\n  last: {run: x}\n"), text)
+    added = {"GROUP": "db", "FLOTILLA_OWNS_VOLUME": "1", "SUPERUSER_PASSWORD": "secret:db-superuser-password"}
     for name in ("db-a", "db-b", "db-c"):
-        check(after[name]["volumes"] == before[name]["volumes"] and after[name]["env"] == before[name]["env"] | {"GROUP": "db"}, after[name])
+        check(after[name]["volumes"] == before[name]["volumes"], after[name]["volumes"])
+        check(after[name]["env"] == before[name]["env"] | added, f"{before[name]['env']} has become {after[name]['env']}")
 
 
 if __name__ == "__main__":

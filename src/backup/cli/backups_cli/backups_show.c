@@ -45,16 +45,25 @@ static void add_risk_cell(struct grid *grid, const json_t *volume, const char *k
     }
 }
 
+/* Prints nothing unless the volume's archive has both times. */
+static void print_period(const json_t *volume, const char *label, const char *first_key,
+                         const char *last_key)
+{
+    const json_t *archive = json_object_get(json_object_get(volume, "backup"), "archive");
+    const char *first = client_text(archive, first_key);
+    const char *last = client_text(archive, last_key);
+    const size_t time_at = strlen("2027-01-03T");
+    if (strlen(first) > time_at && strlen(last) > time_at) {
+        offsite_print("%s of %s: from %.10s %.8s to %.10s %.8s UTC", label,
+                      client_text(volume, "name"), first, first + time_at, last, last + time_at);
+    }
+}
+
 static void print_archive(const json_t *volume)
 {
     const json_t *archive = json_object_get(json_object_get(volume, "backup"), "archive");
-    const char *first = client_text(archive, "first");
-    const char *last = client_text(archive, "last");
-    const size_t time_at = strlen("2027-01-03T");
-    if (strlen(first) > time_at && strlen(last) > time_at) {
-        offsite_print("Archive of %s: from %.10s %.8s to %.10s %.8s UTC",
-                      client_text(volume, "name"), first, first + time_at, last, last + time_at);
-    }
+    print_period(volume, "Archive", "first", "last");
+    print_period(volume, "Newest gap in the archive", "gap_start", "gap_end");
     if (cli_fleet_field_is_truthy(archive, "detail")) {
         offsite_print("Archive of %s: %s", client_text(volume, "name"),
                       client_text(archive, "detail"));

@@ -56,6 +56,10 @@
 #define OFFSITE_PART_TAG   "flotilla-part"
 #define OFFSITE_MARK_TAG   "flotilla-verified"
 #define OFFSITE_FAILED_TAG "flotilla-failed"
+/* Marks the snapshot that a restored cluster writes. Its other tags are the cluster, the sequence
+ * number of the newest backup at that time, and OFFSITE_SUCCEEDS_TAG with each predecessor. */
+#define OFFSITE_SUCCESSION_TAG "flotilla-succession"
+#define OFFSITE_SUCCEEDS_TAG   "succeeds:"
 /* Begins the detail of a verification whose backup has passed, but whose archive has not. */
 #define OFFSITE_OF_ARCHIVE "the archive: "
 #define OFFSITE_PART_PATH  "/data"

@@ -11,10 +11,6 @@
 #include <sys/mman.h>
 #include <unistd.h>
 
-/* Marks the snapshot that a restored cluster writes. Its other tags are the cluster, the sequence
- * number of the newest backup at that time, and succeeds:ID for each predecessor. */
-#define SUCCESSION_TAG "flotilla-succession"
-
 enum {
     OUTPUT_MAX = 256 * 1024 * 1024
 };
@@ -106,8 +102,9 @@ static void note_successors(struct offsite_command_context *o, json_t *list,
     for (size_t i = 0; i < json_array_size(list); i++) {
         json_t *snapshot = json_array_get(list, i);
         const char *cluster = offsite_cluster_of(snapshot);
-        const char *tag =
-            json_array_size(successions) > 0 ? offsite_sprintf(o, "succeeds:%s", cluster) : "";
+        const char *tag = json_array_size(successions) > 0
+                              ? offsite_sprintf(o, OFFSITE_SUCCEEDS_TAG "%s", cluster)
+                              : "";
         JSON_IN_FOREACH (succession, successions) {
             if (offsite_has_tag(succession, tag) &&
                 offsite_sequence_of(offsite_newest_of_cluster(list, cluster)) <=
@@ -190,7 +187,7 @@ int offsite_list_snapshots_by_tag(struct offsite_command_context *o, const char 
     json_t *found = offsite_run_child_for_json(
         o,
         offsite_restic_child_spec(o, OFFSITE_ARGS("snapshots", "--json", "--no-lock", "--tag", tag,
-                                                  "--tag", SUCCESSION_TAG, "--tag",
+                                                  "--tag", OFFSITE_SUCCESSION_TAG, "--tag",
                                                   OFFSITE_MARK_TAG, "--tag", OFFSITE_FAILED_TAG)));
     if (!json_is_array(found)) {
         return fail_restic(o, "list the backups");
@@ -200,7 +197,7 @@ int offsite_list_snapshots_by_tag(struct offsite_command_context *o, const char 
     json_t *marks = offsite_keep_json_until_exit(o, json_array());
     for (size_t i = 0; i < json_array_size(found); i++) {
         json_t *snapshot = json_array_get(found, i);
-        json_t *others = offsite_has_tag(snapshot, SUCCESSION_TAG) ? successions : marks;
+        json_t *others = offsite_has_tag(snapshot, OFFSITE_SUCCESSION_TAG) ? successions : marks;
         insert_by_age(offsite_has_tag(snapshot, tag) ? tagged : others, snapshot);
     }
     add_recorded_failures(o, marks);
@@ -264,16 +261,17 @@ int offsite_record_succession(struct offsite_command_context *o, const char *id,
     const char *owner = "";
     const char *written = NULL;
     CLIENT_TRY(offsite_list_snapshots_by_tag(o, OFFSITE_TAG, &backups));
-    const char *tags =
-        offsite_sprintf(o, SUCCESSION_TAG ",cluster:%s," OFFSITE_SEQUENCE_TAG "%llu", cluster,
-                        (unsigned long long)offsite_sequence_of(json_array_get(backups, 0)));
+    const char *tags = offsite_sprintf(
+        o, OFFSITE_SUCCESSION_TAG ",cluster:%s," OFFSITE_SEQUENCE_TAG "%llu", cluster,
+        (unsigned long long)offsite_sequence_of(json_array_get(backups, 0)));
     JSON_IN_FOREACH (backup, backups) {
         if (strncmp(client_text(backup, "id"), id, strlen(id)) == 0) {
             owner = current_owner(backup);
         }
     }
     JSON_IN_FOREACH (backup, backups) {
-        const char *tag = offsite_sprintf(o, ",succeeds:%s", offsite_cluster_of(backup));
+        const char *tag =
+            offsite_sprintf(o, "," OFFSITE_SUCCEEDS_TAG "%s", offsite_cluster_of(backup));
         if (strcmp(current_owner(backup), owner) == 0 && strstr(tags, tag) == NULL) {
             tags = offsite_sprintf(o, "%s%s", tags, tag);
         }

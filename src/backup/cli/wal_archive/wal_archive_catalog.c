@@ -8,9 +8,6 @@
 #include <sys/mman.h>
 #include <unistd.h>
 
-#define SUCCESSION_TAG "flotilla-succession"
-#define SUCCEEDS_TAG   "succeeds:"
-
 enum {
     /* With the start of the next archiver and its first piece, this must stay below a minute. */
     EXPIRY_TIMEOUT_S = 30,
@@ -49,7 +46,8 @@ json_t *wal_archive_list_lineage(struct offsite_command_context *o, const char *
     json_t *backups = NULL;
     of_backups.is_archive = false;
     if (offsite_is_cluster_location(o) ||
-        offsite_list_snapshots_by_tag(&of_backups, SUCCESSION_TAG, &successions) != CLIENT_OK ||
+        offsite_list_snapshots_by_tag(&of_backups, OFFSITE_SUCCESSION_TAG, &successions) !=
+            CLIENT_OK ||
         json_array_size(successions) == 0 ||
         offsite_list_snapshots_by_tag(&of_backups, OFFSITE_TAG, &backups) != CLIENT_OK) {
         return lineage;
@@ -58,9 +56,9 @@ json_t *wal_archive_list_lineage(struct offsite_command_context *o, const char *
         const bool is_own = json_object_get(lineage, offsite_cluster_of(succession)) != NULL;
         JSON_IN_FOREACH (tag, is_own ? json_object_get(succession, "tags") : NULL) {
             const char *text = json_is_string(tag) ? json_string_value(tag) : "";
-            if (bytes_has_prefix(bytes_of_str(text), BYTES_LITERAL(SUCCEEDS_TAG)) &&
-                !has_run_after(backups, text + strlen(SUCCEEDS_TAG), succession)) {
-                (void)json_object_set(lineage, text + strlen(SUCCEEDS_TAG), json_true());
+            if (bytes_has_prefix(bytes_of_str(text), BYTES_LITERAL(OFFSITE_SUCCEEDS_TAG)) &&
+                !has_run_after(backups, text + strlen(OFFSITE_SUCCEEDS_TAG), succession)) {
+                (void)json_object_set(lineage, text + strlen(OFFSITE_SUCCEEDS_TAG), json_true());
             }
         }
     }

@@ -333,7 +333,13 @@ static void warn_of_volumes(const struct cli_work *work, const struct wait *wait
                                 ? json_object_get(answer, "volumes")
                                 : NULL;
     JSON_IN_FOREACH (volume, volumes) {
-        if (client_number(volume, "node_id") == wait->id) {
+        const bool is_there = client_number(volume, "node_id") == wait->id;
+        if (is_there && client_text(volume, "replica_group")[0] != '\0') {
+            (void)client_fail(&work->client, CLIENT_OK,
+                              "warning: %s has the replica %s; its replacement needs another "
+                              "member of the group to copy the data from",
+                              wait->word, client_text(volume, "name"));
+        } else if (is_there) {
             (void)client_fail(&work->client, CLIENT_OK,
                               "warning: %s has the only copy of volume %s; its services cannot run "
                               "until you move or restore it (flotilla help volumes)",

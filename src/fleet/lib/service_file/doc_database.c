@@ -15,15 +15,21 @@
 
 enum {
     VERSION_MAX = 40,
-    POSTGRES_OLDEST = 13, /* the first version that can limit the log of a replication slot */
     HA_POSTGRES_NEWEST = 17
 };
 
+/* PostgreSQL 13 can limit the log of a replication slot. MariaDB 10.4 and Redis 6 accept two
+ * passwords at once. */
 static const struct database_program {
     const char *name;
     const char *recipe;
-} PROGRAMS[] = {
-    {"postgres", "postgres-1"}, {"mysql", "mysql-1"}, {"mariadb", "mysql-1"}, {"redis", "redis-1"}};
+    uint64_t oldest_major;
+    uint64_t oldest_minor;
+    const char *too_old;
+} PROGRAMS[] = {{"postgres", "postgres-1", 13, 0, "the oldest supported version is 13"},
+                {"mysql", "mysql-1", 5, 7, "the oldest supported version is 5.7"},
+                {"mariadb", "mysql-1", 10, 4, "the oldest supported version is 10.4"},
+                {"redis", "redis-1", 6, 0, "the oldest supported version is 6"}};
 
 /* With `ha`, these keys describe the address of the database, and therefore belong to its proxy. */
 static const char *const PROXY_KEYS[] = {"publish", "aliases", "offer", "provides"};
@@ -81,13 +87,20 @@ static enum err read_program_and_version(struct database_entry *entry, struct er
     return ERR_OK;
 }
 
-static enum err check_postgres_version(const struct database_entry *entry, struct err_note *note)
+/* A tag without a minor version stands for the newest one. */
+static enum err check_version(const struct database_entry *entry, struct err_note *note)
 {
+    const struct database_program *program = entry->program;
     const size_t digits = count_leading(entry->version, "0123456789");
     uint64_t major = 0;
+    uint64_t minor = 0;
+    const char *rest = entry->version + digits + (entry->version[digits] == '.');
+    const bool has_minor =
+        text_parse_u64(bytes_of(rest, count_leading(rest, "0123456789")), &minor) == ERR_OK;
     if (text_parse_u64(bytes_of(entry->version, digits), &major) != ERR_OK ||
-        major < POSTGRES_OLDEST) {
-        return doc_reject_key(entry->database, note, "the oldest supported version is 13");
+        major < program->oldest_major ||
+        (major == program->oldest_major && has_minor && minor < program->oldest_minor)) {
+        return doc_reject_key(entry->database, note, program->too_old);
     }
     if (entry->is_replicated && (major > HA_POSTGRES_NEWEST || entry->version[digits] != '\0')) {
         return doc_reject_key(entry->database, note,
@@ -143,7 +156,7 @@ static enum err read_entry(struct doc *keys, struct database_entry *ret_entry,
                               "the recipe starts the server: put its options into container.args");
     }
     entry.data_name = former != NULL ? former->text : entry.data_name;
-    TRY(is_postgres(&entry) ? check_postgres_version(&entry, note) : ERR_OK);
+    TRY(check_version(&entry, note));
     TRY(is_postgres(&entry) ? reject_init_scripts(keys, note) : ERR_OK);
     *ret_entry = entry;
     return ERR_OK;
