@@ -49,6 +49,8 @@ export const status = {
   'deployments are disabled (--fleet off)': '已禁用部署（--fleet off）',
   'this node cannot read the instance\'s release': '本节点无法读取该实例的版本',
   'its shim process or its machine was lost, so it is not run again': '其 shim 进程或所在机器已失联，不会再次运行',
+  'the password exceeds the limit of {0} bytes': '密码超过 {0} 字节的上限',
+  'too many versions are in use': '正在使用的版本过多',
   'the machine is shutting down': '机器正在关机',
   'the variables and secret files exceed the limit of {0} bytes: remove some from "env" or "files"': '变量和机密文件超过 {0} 字节的上限：请精简 env 或 files',
   'the service needs {0}, but --{1} is disabled on this node: set "{2}" in the configuration file of each node to an address with a free port, and restart the nodes':

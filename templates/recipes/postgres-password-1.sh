@@ -11,7 +11,7 @@ sql() { psql -XAtq -v ON_ERROR_STOP=1 -v VERBOSITY=terse "$@"; }
 
 # The settings keep the passwords out of the server's log. A lost standby must not block the change.
 set_logins() {
-    sql <<END
+    sql <<SQL
 SET log_statement = none; SET log_min_error_statement = panic; SET log_min_duration_statement = -1;
 SET log_error_verbosity = terse; SET synchronous_commit = local; SET client_min_messages = error;
 DO \$\$DECLARE wanted record; login name; for_app text;
@@ -39,7 +39,7 @@ BEGIN
     END LOOP;
     COMMENT ON ROLE app IS '$NOTE';
 END\$\$;
-END
+SQL
 }
 
 # A client that resets its role, as with DISCARD ALL, creates objects for its login. Other logins

@@ -49,7 +49,8 @@ static struct offsite_child_process_spec recipe_command_spec(struct offsite_comm
 {
     const char *script = recipe_script(command->recipe);
     return offsite_shell_spec(
-        o, service, offsite_sprintf(o, "set -- %.*s; %s", BYTES_PRINT(command->arguments), script));
+        o, service,
+        offsite_sprintf(o, RECIPE_PROGRAM_FORMAT, BYTES_PRINT(command->arguments), script));
 }
 
 struct offsite_child_process_spec offsite_service_command_spec(struct offsite_command_context *o,

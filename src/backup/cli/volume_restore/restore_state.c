@@ -206,8 +206,8 @@ int restore_secret(struct restore_plan *plan)
                              .name = cli_resolve_secret(o->work, scope, o->options->secret)};
     json_t *list = NULL;
     r.target = o->options->as != NULL ? cli_resolve_secret(o->work, scope, o->options->as) : r.name;
-    if (!secret_store_path_is_valid(bytes_of_str(r.name)) ||
-        !secret_store_path_is_valid(bytes_of_str(r.target))) {
+    if (!secret_reference_path_is_valid(bytes_of_str(r.name)) ||
+        !secret_reference_path_is_valid(bytes_of_str(r.target))) {
         return cli_usage(o->work->call, SECRET_STORE_PATH_RULE);
     }
     if (secret_store_is_for_backups(bytes_of_str(r.name)) ||

@@ -52,12 +52,11 @@ static bool next_secret_path(const struct secret_scope *scope, struct bytes valu
                              struct bytes *rest, struct bytes *ret_path)
 {
     struct secret_reference reference;
-    bool found = rest->len == value.len && secret_store_parse_reference(value, &reference);
+    bool found = rest->len == value.len && secret_reference_parse(value, &reference);
     rest->len = found ? 0 : rest->len;
     for (struct manifest_env_part part;
          !found && manifest_env_next_part(&scope->d->services->manifest, rest, &part);) {
-        found =
-            part.kind == MANIFEST_ENV_SECRET && secret_store_parse_reference(part.text, &reference);
+        found = part.kind == MANIFEST_ENV_SECRET && secret_reference_parse(part.text, &reference);
     }
     *ret_path = found ? reference.path : BYTES_LITERAL("");
     return found;
@@ -112,7 +111,7 @@ static struct bytes resolve_path(const struct secret_scope *scope, struct bytes 
                    BYTES_PRINT(bytes_from(path, has_base ? base_len + 1 : 0)));
     const struct bytes own = bytes_of_str(dest);
     const bool is_stored = has_path(scope->stored, own);
-    if (!is_outside_project(scope, path) || !secret_store_path_is_valid(own)) {
+    if (!is_outside_project(scope, path) || !secret_reference_path_is_valid(own)) {
         return path;
     }
     /* A node makes all other choices for an isolated project. */

@@ -316,7 +316,7 @@ static int resolve_secret_path(const struct cli_work *work, const json_t *stored
         }
     }
     (void)snprintf(path, PATH_TEXT_MAX, "%s", own);
-    return secret_store_path_is_valid(bytes_of_str(path))
+    return secret_reference_path_is_valid(bytes_of_str(path))
                ? CLIENT_OK
                : cli_usage(work->call, SECRET_STORE_PATH_RULE);
 }

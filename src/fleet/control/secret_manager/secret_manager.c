@@ -135,9 +135,9 @@ static enum err decrypt_reference(struct secret_manager *secrets, struct table_t
 {
     struct secret_reference name = {.version = 0};
     struct encrypted_secret stored;
-    const bool is_name = secret_store_parse_reference(text, &name);
+    const bool is_name = secret_reference_parse(text, &name);
     if (is_name && name.version == 0 && release != NULL) {
-        name.version = secret_store_pinned_version(release->secrets, name.path);
+        name.version = secret_reference_pinned_version(release->secrets, name.path);
     }
     enum err err = !is_name || (name.version == 0 && release != NULL)
                        ? ERR_NOT_FOUND
@@ -165,7 +165,7 @@ enum err secret_manager_decrypt(struct secret_manager *secrets, struct table_txn
                                 struct buf *to, struct err_note *note)
 {
     struct secret_reference name;
-    if (secret_store_parse_reference(text, &name) && secret_store_is_for_backups(name.path)) {
+    if (secret_reference_parse(text, &name) && secret_store_is_for_backups(name.path)) {
         return err_note_set(note, ERR_DENIED, SECRET_STORE_BACKUP_RESERVED);
     }
     return decrypt_reference(secrets, txn, release, text, to, note);

@@ -14,7 +14,6 @@
 #include "supervisor/supervisor_volume.h"
 #include "text/text.h"
 
-#include <fcntl.h>
 #include <jansson.h>
 #include <signal.h>
 #include <stdarg.h>
@@ -288,7 +287,7 @@ static enum err add_secret(struct launch_context *launch, struct table_txn *txn,
     struct secret_reference pin;
     struct buf value;
     const uint8_t *start = pins->at;
-    const bool has_pin = secret_store_read_reference(pins, &pin);
+    const bool has_pin = secret_reference_read(pins, &pin);
     const struct fleet_release release = {
         .secrets = {start, has_pin ? (size_t)(pins->at - start) : 0}};
     buf_init(&value, SECRET_STORE_VALUE_MAX);
@@ -316,7 +315,7 @@ static void note_login_suffix(struct launch_context *launch, struct reader *pins
 {
     struct secret_reference pin;
     char suffix[sizeof("_v4294967295")] = "";
-    if (secret_store_read_reference(pins, &pin) && pin.version > 1) {
+    if (secret_reference_read(pins, &pin) && pin.version > 1) {
         (void)snprintf(suffix, sizeof(suffix), "_v%u", pin.version);
     }
     append_variable(launch, &launch->from_needs, name, bytes_of_str(suffix), SHIM_PLAIN);
@@ -673,24 +672,6 @@ static enum err build_instance_env_variables(void *context, struct table_txn *tx
 
 /* ---- starting -------------------------------------------------------------------------------- */
 
-static enum err open_inherited_sockets(struct launch_context *launch)
-{
-    const struct supervised_instance *it = launch->it;
-    if (it->lifecycle.runs_once || it->manifest.listen != MANIFEST_LISTEN_INHERIT) {
-        return ERR_OK;
-    }
-    for (size_t i = 0; i < supervised_count_ports(it); i++) {
-        const struct net_addr addr = net_addr_with_port(&it->supervisor->host, it->ports[i].number);
-        struct shim_inherited_socket *socket = &launch->sockets[i];
-        TRY(net_listen(&addr, false, &socket->fd, launch->note));
-        launch->socket_count++;
-        socket->name = i > 0 ? it->manifest.ports.at[i - 1].name : bytes_of_str(it->key.name);
-        /* inherited sockets are blocking, as with systemd.socket(5) */
-        (void)fcntl(socket->fd, F_SETFL, 0);
-    }
-    return ERR_OK;
-}
-
 /* Returns the writable directories as the list that a shim expects. */
 static struct bytes list_writable_dirs(struct launch_context *launch)
 {
@@ -776,7 +757,7 @@ static enum err start_shim(struct launch_context *launch)
 {
     struct supervised_instance *it = launch->it;
     TRY(node_peek(it->supervisor->controller.edge, 0, build_instance_env_variables, launch));
-    TRY(open_inherited_sockets(launch));
+    TRY(supervised_open_sockets(it, launch->sockets, &launch->socket_count, launch->note));
     struct shim_spec spec = build_shim_spec(launch);
     const enum err err =
         supervised_static_fill_spec(it, &launch->texts, launch->sockets, &spec, launch->note);

@@ -69,7 +69,7 @@ static enum err read_wanted_passwords(void *context, struct table_txn *txn)
     const struct bytes text = manifest_env_password(&it->manifest);
     struct secret_reference name;
     struct fleet_row row;
-    if (!secret_store_parse_reference(text, &name)) { /* the file has the password itself */
+    if (!secret_reference_parse(text, &name)) { /* the file has the password itself */
         TRY(buf_append(&wanted->current, text));
         return append_to_list(&wanted->list, 1, text);
     }
@@ -119,7 +119,7 @@ static enum err write_script(struct bytes command, struct buf *to)
     if (!recipe_parse_command(command, &recipe)) {
         return buf_append(to, command);
     }
-    return buf_printf(to, "set -- %.*s; %s", BYTES_PRINT(recipe.arguments),
+    return buf_printf(to, RECIPE_PROGRAM_FORMAT, BYTES_PRINT(recipe.arguments),
                       recipe_script(recipe.recipe));
 }
 
@@ -146,8 +146,8 @@ static enum err update_instance(struct wanted_passwords *wanted)
     const struct supervisor *s = it->supervisor;
     TRY(node_peek(s->controller.edge, 0, read_wanted_passwords, wanted));
     if (wanted->current.len > PASSWORD_BYTES_MAX) {
-        return err_note_set(&wanted->note, ERR_TOO_LARGE, "it exceeds the limit of %d bytes",
-                            PASSWORD_BYTES_MAX);
+        return err_note_set(&wanted->note, ERR_TOO_LARGE,
+                            "the password exceeds the limit of %d bytes", PASSWORD_BYTES_MAX);
     }
     const uint64_t request = hash_bytes(s->seed, buf_bytes(&wanted->list)) ^
                              hash_u64(hash_bytes(s->seed, buf_bytes(&wanted->current)) +

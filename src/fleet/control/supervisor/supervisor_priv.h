@@ -17,7 +17,6 @@
  *   supervisor_network_instances.c  the plan's entries for single instances
  *   supervisor_router.c         keeps the router (network/router.h) supplied with the plan
  *   supervisor_shims.c          the shims' status reports, their saved data, and identities
- *   supervisor_eviction.c       reports of instances that were stopped for their disk use
  *   supervisor_hangs.c          whether the node's helper processes and instances make progress
  *   supervisor_probe.c          readiness and liveness probes
  *   supervisor_password.c       new passwords for running servers
@@ -442,6 +441,11 @@ void supervisor_removal_close(struct supervisor *s);
 void supervised_acquire_resources(struct supervised_instance *it);
 void supervised_release_resources(struct supervised_instance *it);
 size_t supervised_count_ports(const struct supervised_instance *it);
+/* Opens the listening sockets of `listen: inherit`. The caller closes the first `*count` of them,
+ * also after a failure. */
+enum err supervised_open_sockets(const struct supervised_instance *it,
+                                 struct shim_inherited_socket *sockets, size_t *count,
+                                 struct err_note *note);
 /* Returns the disk space in bytes that the node keeps free for itself. */
 uint64_t supervisor_read_disk_reserve(const struct supervisor *s);
 /* Handles a failed start. A transient error schedules a retry; any other error makes this node give
@@ -559,7 +563,7 @@ void supervisor_measure_usage(void *supervisor);
 /* Schedules publishing the identities of all instances (service_identity.h). */
 void supervisor_schedule_identities(struct supervisor *s);
 
-/* supervisor_eviction.c */
+/* supervisor_shims.c: the instances that were stopped for their disk use */
 void supervised_record_eviction(struct supervised_instance *it, struct bytes reason);
 enum err supervisor_list_eviction_problems(struct problem_source *source,
                                            struct problem_list *found);

@@ -4,6 +4,8 @@
 #include "supervisor/supervisor_priv.h"
 #include "supervisor/supervisor_volume.h"
 
+#include <fcntl.h>
+
 #define PRIMARY_RETRY_DELAY CLK_MS(50)
 
 static void on_release_files_status(struct artifact_sync_unpacked_dir_request *request,
@@ -126,4 +128,23 @@ uint64_t supervisor_read_disk_reserve(const struct supervisor *s)
     const uint64_t bytes = status->room.reserve_bytes;
     mem_free(status);
     return bytes;
+}
+
+enum err supervised_open_sockets(const struct supervised_instance *it,
+                                 struct shim_inherited_socket *sockets, size_t *count,
+                                 struct err_note *note)
+{
+    if (it->lifecycle.runs_once || it->manifest.listen != MANIFEST_LISTEN_INHERIT) {
+        return ERR_OK;
+    }
+    for (size_t i = 0; i < supervised_count_ports(it); i++) {
+        const struct net_addr addr = net_addr_with_port(&it->supervisor->host, it->ports[i].number);
+        struct shim_inherited_socket *socket = &sockets[i];
+        TRY(net_listen(&addr, false, &socket->fd, note));
+        *count = i + 1;
+        socket->name = i > 0 ? it->manifest.ports.at[i - 1].name : bytes_of_str(it->key.name);
+        /* inherited sockets are blocking, as with systemd.socket(5) */
+        (void)fcntl(socket->fd, F_SETFL, 0);
+    }
+    return ERR_OK;
 }

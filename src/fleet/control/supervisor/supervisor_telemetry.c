@@ -240,7 +240,7 @@ static void write_pinned_secrets(const struct supervised_instance *it, struct ta
     struct buf text = {.max = SIZE_MAX};
     struct buf value = {.max = SECRET_STORE_VALUE_MAX};
     struct err_note note;
-    for (struct secret_reference pin; secret_store_read_reference(&from, &pin);) {
+    for (struct secret_reference pin; secret_reference_read(&from, &pin);) {
         buf_clear(&text);
         CHECK_OK(buf_printf(&text, "secret:%.*s#%u", BYTES_PRINT(pin.path), pin.version));
         if (secret_manager_decrypt(it->supervisor->deps.secrets, txn, NULL, buf_bytes(&text),

@@ -4,7 +4,7 @@
 #include "manifest/manifest_env.h"
 #include "manifest/manifest_project.h"
 #include "manifest/manifest_volume.h"
-#include "secret_store/secret_store.h"
+#include "manifest/secret_reference.h"
 
 bool fleet_release_is_hint(const struct shape_field *field)
 {
@@ -85,11 +85,11 @@ static struct secret_reference find_password(const struct fleet_release *release
                                              const struct manifest *manifest)
 {
     struct secret_reference name;
-    if (!secret_store_parse_reference(manifest_env_password(manifest), &name) ||
-        secret_store_count_pins(release->secrets, name.path) != 1) {
+    if (!secret_reference_parse(manifest_env_password(manifest), &name) ||
+        secret_reference_count_pins(release->secrets, name.path) != 1) {
         return (struct secret_reference){BYTES_LITERAL(""), 0};
     }
-    name.version = secret_store_pinned_version(release->secrets, name.path);
+    name.version = secret_reference_pinned_version(release->secrets, name.path);
     return name;
 }
 
@@ -115,8 +115,8 @@ static bool differ_only_in_password(const struct fleet_release *a, const struct 
     const struct bytes path = is_same ? find_password(a, &manifest).path : BYTES_LITERAL("");
     struct reader right = reader_of(b->secrets);
     for (struct reader left = reader_of(a->secrets);
-         is_same && secret_store_read_reference(&left, &pin);) {
-        is_same = secret_store_read_reference(&right, &other) && bytes_eq(pin.path, other.path) &&
+         is_same && secret_reference_read(&left, &pin);) {
+        is_same = secret_reference_read(&right, &other) && bytes_eq(pin.path, other.path) &&
                   (pin.version == other.version || bytes_eq(pin.path, path));
     }
     arena_done(&arena);

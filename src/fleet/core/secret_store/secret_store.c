@@ -25,73 +25,6 @@ enum {
     CIPHERTEXT_PREFIX_BYTES = 32
 };
 
-/* ---- names ----------------------------------------------------------------------------------- */
-
-bool secret_store_path_is_valid(struct bytes path)
-{
-    bool valid = path.len > 0 && path.len <= SECRET_STORE_PATH_MAX;
-    for (size_t i = 0; valid && i < path.len; i++) {
-        const uint8_t c = path.data[i];
-        const bool is_inside = i > 0 && i + 1 < path.len && path.data[i - 1] != '/';
-        valid = (c >= 'a' && c <= 'z') || (c >= 'A' && c <= 'Z') || (c >= '0' && c <= '9') ||
-                c == '_' || c == '.' || c == '-' || (c == '/' && is_inside);
-    }
-    return valid;
-}
-
-bool secret_store_parse_reference(struct bytes text, struct secret_reference *ret_name)
-{
-    uint64_t version = 0;
-    if (!bytes_has_prefix(text, MANIFEST_SECRET)) {
-        return false;
-    }
-    text = bytes_from(text, MANIFEST_SECRET.len);
-    const struct bytes path = bytes_of(text.data, bytes_find(text, '#'));
-    if (!secret_store_path_is_valid(path) ||
-        (path.len < text.len &&
-         (text_parse_u64(bytes_from(text, path.len + 1), &version) != ERR_OK || version == 0 ||
-          version > UINT32_MAX))) {
-        return false;
-    }
-    *ret_name = (struct secret_reference){path, (uint32_t)version};
-    return true;
-}
-
-void secret_store_write_reference(struct writer *w, struct secret_reference pin)
-{
-    write_blob(w, pin.path);
-    write_varint(w, pin.version);
-}
-
-bool secret_store_read_reference(struct reader *r, struct secret_reference *ret_pin)
-{
-    const struct bytes path = read_blob(r, SECRET_STORE_PATH_MAX);
-    const uint64_t version = read_varint(r);
-    *ret_pin = (struct secret_reference){path, (uint32_t)version};
-    return reader_ok(r) && secret_store_path_is_valid(path) && version > 0 && version <= UINT32_MAX;
-}
-
-size_t secret_store_count_pins(struct bytes pins, struct bytes path)
-{
-    struct secret_reference pin;
-    size_t count = 0;
-    for (struct reader r = reader_of(pins); secret_store_read_reference(&r, &pin);) {
-        count += bytes_eq(pin.path, path);
-    }
-    return count;
-}
-
-uint32_t secret_store_pinned_version(struct bytes pins, struct bytes path)
-{
-    struct reader r = reader_of(pins);
-    struct secret_reference pin;
-    uint32_t highest = 0;
-    while (secret_store_read_reference(&r, &pin)) {
-        highest = pin.version > highest && bytes_eq(pin.path, path) ? pin.version : highest;
-    }
-    return highest;
-}
-
 /* ---- rows ------------------------------------------------------------------------------------ */
 
 static struct bytes encode_secret_row_key(struct secret_reference name,
@@ -123,7 +56,7 @@ static enum err decode_secret_row(struct bytes key, struct bytes value,
 {
     const struct bytes path = bytes_of(key.data, bytes_find(key, 0));
     struct reader r = reader_of(value);
-    if (!secret_store_path_is_valid(path) || key.len != path.len + 1 + sizeof(uint32_t) ||
+    if (!secret_reference_path_is_valid(path) || key.len != path.len + 1 + sizeof(uint32_t) ||
         read_u8(&r) != SECRET_STORE_ROW_VERSION) {
         return ERR_CORRUPT;
     }
@@ -205,7 +138,7 @@ enum err secret_store_get(struct table_txn *txn, struct secret_reference name,
     uint8_t key_buffer[SECRET_STORE_KEY_MAX];
     struct secret_store_versions versions;
     struct bytes value = {NULL, 0};
-    enum err err = secret_store_path_is_valid(name.path) ? ERR_OK : ERR_NOT_FOUND;
+    enum err err = secret_reference_path_is_valid(name.path) ? ERR_OK : ERR_NOT_FOUND;
     if (err == ERR_OK && name.version == 0) {
         err = secret_store_versions_get(txn, name.path, &versions);
         name.version = newest_version(&versions);
@@ -225,7 +158,7 @@ static enum err mark_referenced_versions(void *context, const struct fleet_row *
     struct secret_store_versions *versions = context;
     struct reader r = reader_of(row->release.secrets);
     struct secret_reference pin;
-    while (secret_store_read_reference(&r, &pin)) {
+    while (secret_reference_read(&r, &pin)) {
         for (uint32_t i = 0; i < versions->count && bytes_eq(pin.path, versions->path); i++) {
             versions->is_referenced[i] |= versions->at[i] == pin.version;
             versions->referenced_by = row->name;
@@ -257,7 +190,7 @@ static enum err delete_unreferenced_versions(struct apply *a,
 enum err secret_store_put_encode(const struct encrypted_secret *secret, struct buf *to)
 {
     struct writer w = apply_body_begin(to);
-    secret_store_write_reference(&w, secret->name);
+    secret_reference_write(&w, secret->name);
     write_blob(&w, secret->boxes);
     return w.err;
 }
@@ -280,7 +213,7 @@ static enum err apply_secret_put(struct apply *a, struct reader *r, size_t boxes
     struct encrypted_secret secret = {.created_ms = a->time_ms, .who = a->principal};
     struct secret_store_versions versions;
     struct secret_path_counter count = {.paths = 0};
-    const bool is_named = secret_store_read_reference(r, &secret.name);
+    const bool is_named = secret_reference_read(r, &secret.name);
     secret.boxes = read_blob(r, boxes_max);
     if (!is_named || !apply_body_whole(r) || secret.who.len > SECRET_STORE_WHO_MAX) {
         return apply_refuse(a, ERR_BAD_INPUT, SECRET_STORE_MALFORMED);
@@ -340,7 +273,7 @@ static enum err apply_secret_remove(struct apply *a, struct reader *r)
 {
     struct secret_store_versions versions;
     const struct bytes path = read_blob(r, SECRET_STORE_PATH_MAX);
-    if (!apply_body_whole(r) || !secret_store_path_is_valid(path)) {
+    if (!apply_body_whole(r) || !secret_reference_path_is_valid(path)) {
         return apply_refuse(a, ERR_BAD_INPUT, SECRET_STORE_MALFORMED);
     }
     TRY(secret_store_versions_get(a->txn, path, &versions));
@@ -386,7 +319,7 @@ enum err secret_store_reencrypt_encode(const struct encrypted_secret *read, stru
     if (to->len == 0) {
         write_u8(&w, APPLY_BODY_VERSION);
     }
-    secret_store_write_reference(&w, read->name);
+    secret_reference_write(&w, read->name);
     write_blob(&w, ciphertext_prefix(read->boxes));
     write_blob(&w, boxes);
     return w.err;
@@ -396,7 +329,7 @@ static bool read_reencrypted_secret(struct reader *r, size_t boxes_max,
                                     struct encrypted_secret *ret_replacement,
                                     struct bytes *ret_old_prefix)
 {
-    const bool is_named = secret_store_read_reference(r, &ret_replacement->name);
+    const bool is_named = secret_reference_read(r, &ret_replacement->name);
     *ret_old_prefix = read_blob(r, CIPHERTEXT_PREFIX_BYTES);
     ret_replacement->boxes = read_blob(r, boxes_max);
     return is_named && reader_ok(r);
@@ -433,7 +366,7 @@ enum err secret_store_restore_encode(struct bytes key, struct bytes value, struc
         return ERR_CORRUPT;
     }
     write_u8(&w, APPLY_BODY_VERSION);
-    secret_store_write_reference(&w, secret.name);
+    secret_reference_write(&w, secret.name);
     write_raw(&w, bytes_from(value, 1));
     return w.err;
 }
@@ -451,7 +384,7 @@ static enum err apply_secret_restore(struct apply *a, struct reader *r, size_t b
 {
     struct encrypted_secret secret;
     struct secret_store_versions versions;
-    const bool is_named = secret_store_read_reference(r, &secret.name);
+    const bool is_named = secret_reference_read(r, &secret.name);
     secret_store_fields_read(r, boxes_max, &secret);
     if (!is_named || !apply_body_whole(r)) {
         return apply_refuse(a, ERR_BAD_INPUT, SECRET_STORE_MALFORMED);

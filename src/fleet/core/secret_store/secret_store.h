@@ -15,6 +15,7 @@
 #define SECRET_STORE_SECRET_STORE_H
 
 #include "apply/apply.h"
+#include "manifest/secret_reference.h"
 
 /* Command kinds. */
 enum {
@@ -29,8 +30,6 @@ enum {
 };
 
 enum {
-    /* Limit (bytes): The path of a secret. */
-    SECRET_STORE_PATH_MAX = 200,
     /* Limit (bytes): The value of a secret. */
     SECRET_STORE_VALUE_MAX = 1024 * 1024,
     SECRET_STORE_SMALL_MAX = 64 * 1024, /* the same below feature level 4 */
@@ -61,11 +60,6 @@ static inline bool secret_store_is_for_backups(struct bytes path)
            bytes_eq_str(path, SECRET_STORE_COPIES_PATH);
 }
 
-struct secret_reference {
-    struct bytes path;
-    uint32_t version; /* counted from 1; 0 means the newest version */
-};
-
 /* One version of an encrypted secret. The slices are borrowed; after a read, they point into the
  * transaction. */
 struct encrypted_secret {
@@ -77,20 +71,6 @@ struct encrypted_secret {
 
 /* Returns the size of the value that `boxes` holds (see secret_box.h for the format). */
 size_t secret_store_plaintext_size(struct bytes boxes);
-
-bool secret_store_path_is_valid(struct bytes path);
-/* Parses a manifest's reference to a secret, such as "secret:shop/db" or "secret:shop/db#3".
- * Returns false if the text is malformed or does not refer to a secret. */
-bool secret_store_parse_reference(struct bytes text, struct secret_reference *ret_name);
-
-/* Writes a pin: a secret's path and version. A release's `secrets` field is a sequence of pins. */
-void secret_store_write_reference(struct writer *w, struct secret_reference pin);
-/* Reads the next pin (a secret's path and version). Returns false if there are no more pins. */
-bool secret_store_read_reference(struct reader *r, struct secret_reference *ret_pin);
-/* Returns how many of the pins are for `path`. */
-size_t secret_store_count_pins(struct bytes pins, struct bytes path);
-/* Returns the highest version of `path` in `pins`, or 0 if `pins` does not contain the path. */
-uint32_t secret_store_pinned_version(struct bytes pins, struct bytes path);
 
 /* Reads one version of a secret. Errors: ERR_NOT_FOUND, ERR_CORRUPT, ERR_IO. */
 ERR_CHECKED enum err secret_store_get(struct table_txn *txn, struct secret_reference name,

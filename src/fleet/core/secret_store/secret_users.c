@@ -16,8 +16,7 @@
 static bool refers_to_latest_version(struct bytes text, struct bytes path)
 {
     struct secret_reference name;
-    return secret_store_parse_reference(text, &name) && name.version == 0 &&
-           bytes_eq(name.path, path);
+    return secret_reference_parse(text, &name) && name.version == 0 && bytes_eq(name.path, path);
 }
 
 static bool list_follows_secret(const struct manifest *manifest, const struct shape_list *list,
@@ -56,7 +55,7 @@ enum err secret_store_find_outdated(struct table_txn *txn, const struct fleet_re
 {
     for (struct reader r = reader_of(paths); reader_ok(&r) && reader_left(&r) > 0;) {
         const struct bytes path = read_blob(&r, SECRET_STORE_PATH_MAX);
-        const uint32_t pinned = secret_store_pinned_version(release->secrets, path);
+        const uint32_t pinned = secret_reference_pinned_version(release->secrets, path);
         struct encrypted_secret newest;
         const enum err err =
             pinned > 0 ? secret_store_get(txn, (struct secret_reference){path, 0}, &newest)
@@ -81,7 +80,7 @@ static enum err find_following_release(void *context, const struct fleet_row *ro
 {
     const struct user_search *search = context;
     struct fleet_row service;
-    if (secret_store_pinned_version(row->release.secrets, search->path) == 0) {
+    if (secret_reference_pinned_version(row->release.secrets, search->path) == 0) {
         return ERR_OK;
     }
     TRY(fleet_get_row(search->txn, FLEET_SERVICE, row->name, 0, &service));

@@ -221,7 +221,7 @@ enum err volume_seed_from_image(const char *contents, int image_dir, struct err_
 enum err volume_change_owner(const struct volume_attachment *attachment, uid_t uid, gid_t gid,
                              struct err_note *note)
 {
-    struct stat status;
+    struct stat status = {0};
     int dir = open(attachment->path, VOLUME_DIR_FLAGS);
     enum err err = dir >= 0 && fstat(dir, &status) == 0
                        ? ERR_OK

@@ -47,7 +47,7 @@ static size_t count_login_suffixes(const struct manifest *m, struct bytes path)
         struct secret_reference name;
         for (struct manifest_env_part part; manifest_env_next_part(m, &rest, &part);) {
             count += part.filter == MANIFEST_ENV_LOGIN_SUFFIX &&
-                     secret_store_parse_reference(part.text, &name) && bytes_eq(name.path, path);
+                     secret_reference_parse(part.text, &name) && bytes_eq(name.path, path);
         }
     }
     return count;
@@ -59,11 +59,11 @@ static void add_pinned_versions(const struct version_search *search, struct byte
 {
     const size_t suffixes = count_login_suffixes(&search->manifest, search->path);
     const bool is_fixed = search->manifest.password.variable.len == 0 &&
-                          secret_store_count_pins(pins, search->path) > 2 * suffixes;
+                          secret_reference_count_pins(pins, search->path) > 2 * suffixes;
     struct secret_reference pin;
     search->versions->is_suffix_used = search->versions->is_suffix_used || suffixes > 0;
     search->versions->has_fixed_user = search->versions->has_fixed_user || is_fixed;
-    for (struct reader r = reader_of(pins); secret_store_read_reference(&r, &pin);) {
+    for (struct reader r = reader_of(pins); secret_reference_read(&r, &pin);) {
         if (bytes_eq(pin.path, search->path)) {
             add_version(search->versions, pin.version);
         }
@@ -122,7 +122,7 @@ static enum err examine_release(void *context, const struct fleet_row *row)
     struct version_search *search = context;
     struct arena arena;
     const char *reason = NULL;
-    if (secret_store_count_pins(row->release.secrets, search->path) == 0) {
+    if (secret_reference_count_pins(row->release.secrets, search->path) == 0) {
         return ERR_OK;
     }
     manifest_arena_init(&arena);

@@ -43,7 +43,7 @@ static void add_claim(struct buf *to, struct project_claim claim)
 static void add_secret(const struct manifest *m, struct bytes text, struct buf *to)
 {
     struct secret_reference reference;
-    if (secret_store_parse_reference(text, &reference)) {
+    if (secret_reference_parse(text, &reference)) {
         add_claim(to, (struct project_claim){PROJECT_CLAIM_SECRET, reference.path, m, false});
     }
 }

@@ -307,7 +307,7 @@ static bool is_project_secret(const struct conversion *c, struct bytes value,
 {
     char text[MANIFEST_NAME_MAX + SECRET_STORE_PATH_MAX + 2];
     struct secret_reference reference;
-    if (!secret_store_parse_reference(value, &reference)) {
+    if (!secret_reference_parse(value, &reference)) {
         return false;
     }
     const struct project_claim written = {.kind = PROJECT_CLAIM_SECRET, .name = reference.path};
@@ -319,7 +319,7 @@ static bool is_project_secret(const struct conversion *c, struct bytes value,
     *ret_tail = bytes_from(value, MANIFEST_SECRET.len + skipped);
     if (!c->manifest->isolated) {
         return bytes_find(reference.path, '/') == reference.path.len &&
-               secret_store_path_is_valid(own) &&
+               secret_reference_path_is_valid(own) &&
                (has_secret(c, own) || !has_secret(c, reference.path));
     }
     return !project_claim_is_named_after(&written, c->manifest->project) &&

@@ -27,4 +27,8 @@ struct recipe_command {
 /* Returns false for an ordinary shell command. */
 bool recipe_parse_command(struct bytes text, struct recipe_command *ret_command);
 
+/* The format of the shell program that runs a command. Its values are the command's arguments, for
+ * "%.*s", and the result of recipe_script. */
+#define RECIPE_PROGRAM_FORMAT "set -- %.*s; %s"
+
 #endif

@@ -62,7 +62,7 @@ static enum err keep_version_if_withdrawn(struct resolution *r, struct secret_re
     if (err != ERR_CONFLICT && err != ERR_DENIED) {
         return err;
     }
-    name->version = secret_store_pinned_version(r->release.secrets, name->path);
+    name->version = secret_reference_pinned_version(r->release.secrets, name->path);
     return name->version > 0 ? ERR_OK : err_note_set(r->note, ERR_BAD_INPUT, "%s", why.text);
 }
 
@@ -72,7 +72,7 @@ static enum err pin_secret_reference(struct resolution *r, struct bytes text, bo
     struct err_note *note = r->note;
     struct secret_reference name;
     struct encrypted_secret stored;
-    if (!secret_store_parse_reference(text, &name)) {
+    if (!secret_reference_parse(text, &name)) {
         return err_note_set(note, ERR_BAD_INPUT,
                             SECRET_STORE_PATH_RULE ", optionally followed by #VERSION: %.*s",
                             BYTES_PRINT(text));
@@ -100,7 +100,7 @@ static enum err pin_secret_reference(struct resolution *r, struct bytes text, bo
                             size, MANIFEST_VALUE_MAX, BYTES_PRINT(text));
     }
     *ret_size = size;
-    secret_store_write_reference(&r->pins, stored.name);
+    secret_reference_write(&r->pins, stored.name);
     return r->pins.err;
 }
 

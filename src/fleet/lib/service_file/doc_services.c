@@ -206,7 +206,7 @@ static enum err read_one_service(const struct service_list *services, struct doc
     TRY(extract_string_list(map, "env_file", &service->env_files, note));
     TRY(extract_string_list(map, "generate_secrets", &service->generated_secrets, note));
     for (const struct doc *at = service->generated_secrets; at != NULL; at = at->next) {
-        if (!secret_store_path_is_valid(at->text)) {
+        if (!secret_reference_path_is_valid(at->text)) {
             return doc_reject_key(at, note, SECRET_STORE_PATH_RULE);
         }
     }

@@ -60,7 +60,7 @@ static enum err find_meant_reference(const struct expansion_evidence *e, struct 
          e->is_within_boundary && manifest_env_next_part(&e->scoped, &scoped, &part);) {
         struct secret_reference name;
         struct encrypted_secret secret;
-        if (part.kind != MANIFEST_ENV_SECRET || !secret_store_parse_reference(part.text, &name)) {
+        if (part.kind != MANIFEST_ENV_SECRET || !secret_reference_parse(part.text, &name)) {
             continue;
         }
         name.version = was_literal ? 1 : 0; /* the first version, or the newest */

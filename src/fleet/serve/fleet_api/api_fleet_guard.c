@@ -160,7 +160,7 @@ static bool has_volume(const struct release_data *release, struct bytes name)
 
 static bool has_secret(const struct release_data *release, struct bytes path)
 {
-    return secret_store_pinned_version(release->pins, path) != 0;
+    return secret_reference_pinned_version(release->pins, path) != 0;
 }
 
 static bool has_need(const struct release_data *release, struct bytes entry)

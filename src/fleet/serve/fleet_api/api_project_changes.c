@@ -344,3 +344,36 @@ enum err api_projects_check_private_paths(const struct api_fleet_render_params *
     }
     return ERR_OK;
 }
+
+/* Takes away the services that wait for no other. Those that remain would wait forever. */
+enum err api_projects_check_order(const struct buf *changes, struct err_note *note)
+{
+    json_t *waiting = json_object();
+    API_CHANGES_FOREACH (change, changes) {
+        const struct bytes name = change->row.name;
+        if (change->row.action == DEPLOYMENT_RELEASE) {
+            (void)json_object_setn_new(waiting, (const char *)name.data, name.len, json_true());
+        }
+    }
+    for (size_t before = 0; before != json_object_size(waiting);) {
+        before = json_object_size(waiting);
+        API_CHANGES_FOREACH (change, changes) {
+            const struct deployment_service *row = &change->row;
+            bool waits = false;
+            for (struct bytes list = row->after, name;
+                 !waits && deployment_next_name(&list, &name);) {
+                waits = json_object_getn(waiting, (const char *)name.data, name.len) != NULL;
+            }
+            if (!waits) {
+                (void)json_object_deln(waiting, (const char *)row->name.data, row->name.len);
+            }
+        }
+    }
+    const char *stuck = json_object_iter_key(json_object_iter(waiting));
+    const enum err err =
+        stuck == NULL ? ERR_OK
+                      : err_note_set(note, ERR_BAD_INPUT,
+                                     "\"after\" has a cycle, so %s would never start", stuck);
+    json_decref(waiting);
+    return err;
+}

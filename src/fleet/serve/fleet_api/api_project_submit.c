@@ -320,37 +320,6 @@ static enum err plan_predecessors(struct project_request *self, const struct sub
     return ERR_OK;
 }
 
-/* Takes away the services that wait for no other. Those that remain would wait forever. */
-static enum err check_order(struct project_request *self)
-{
-    json_t *waiting = json_object();
-    for (size_t i = 0; i < self->count; i++) {
-        const struct bytes name = self->services[i].row.name;
-        (void)json_object_setn_new(waiting, (const char *)name.data, name.len, json_true());
-    }
-    for (size_t before = 0; before != json_object_size(waiting);) {
-        before = json_object_size(waiting);
-        for (size_t i = 0; i < self->count; i++) {
-            const struct deployment_service *row = &self->services[i].row;
-            bool waits = false;
-            for (struct bytes list = row->after, name;
-                 !waits && deployment_next_name(&list, &name);) {
-                waits = json_object_getn(waiting, (const char *)name.data, name.len) != NULL;
-            }
-            if (!waits) {
-                (void)json_object_deln(waiting, (const char *)row->name.data, row->name.len);
-            }
-        }
-    }
-    const char *stuck = json_object_iter_key(json_object_iter(waiting));
-    const enum err err =
-        stuck == NULL ? ERR_OK
-                      : err_note_set(&self->job.note, ERR_BAD_INPUT,
-                                     "\"after\" has a cycle, so %s would never start", stuck);
-    json_decref(waiting);
-    return err;
-}
-
 /* A shallow clone does not know its ancestors, so the times of the commits decide otherwise. */
 static enum err compare_commit(void *context, const struct deployment *other)
 {
@@ -424,7 +393,7 @@ static enum err plan_submission(struct project_request *self)
     JSON_IN_FOREACH (name, removals) {
         TRY(plan_removal(self, json_in_text(name), false));
     }
-    TRY(check_order(self));
+    TRY(api_projects_check_order(&self->changes, &self->job.note));
     if (self->deployment.is_atomic) {
         TRY(api_projects_check_private_paths(&self->page, &self->changes, &self->job.note));
     }

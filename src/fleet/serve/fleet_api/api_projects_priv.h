@@ -55,6 +55,9 @@ ERR_CHECKED enum err api_projects_check_private_paths(const struct api_fleet_ren
                                                       const struct buf *changes,
                                                       struct err_note *note);
 
+/* Returns ERR_BAD_INPUT with a note if the released services wait for each other in a cycle. */
+ERR_CHECKED enum err api_projects_check_order(const struct buf *changes, struct err_note *note);
+
 /* Parses the request's body, which may be empty, and extracts the fields. The caller releases
  * `*ret_root`, also after an error. */
 ERR_CHECKED enum err api_projects_parse_body(const struct web_ask *request,

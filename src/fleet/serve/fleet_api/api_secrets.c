@@ -458,10 +458,10 @@ static bool reject_secret_path(const struct web_ask *request, struct bytes path)
         api_fleet_guard_secret(request, path)) {
         return true;
     }
-    if (!secret_store_path_is_valid(path)) {
+    if (!secret_reference_path_is_valid(path)) {
         web_refuse(request->frontend, request->http, ERR_BAD_INPUT, SECRET_STORE_PATH_RULE);
     }
-    return !secret_store_path_is_valid(path);
+    return !secret_reference_path_is_valid(path);
 }
 
 static bool reject_secret_size(const struct web_ask *request, const struct api_value *secret)

@@ -15,8 +15,8 @@ static void deploy_with_versions(uint32_t password, uint32_t other)
     BUF_LOCAL(manifest, SHAPE_BYTES_MAX);
     BUF_LOCAL(pins, SHAPE_BYTES_MAX);
     struct writer w = writer_of(&pins);
-    secret_store_write_reference(&w, (struct secret_reference){BYTES_LITERAL("a"), password});
-    secret_store_write_reference(&w, (struct secret_reference){BYTES_LITERAL("b"), other});
+    secret_reference_write(&w, (struct secret_reference){BYTES_LITERAL("a"), password});
+    secret_reference_write(&w, (struct secret_reference){BYTES_LITERAL("b"), other});
     for (uint32_t node = 1; node <= NODES; node++) {
         offer_node(node, 1024, "flotilla.containers=ready");
     }

@@ -41,7 +41,7 @@ static enum err deploy_pinned(struct world *w, uint8_t version, uint64_t follows
     manifest_text("name=shop;run=x", &row);
     const size_t size = row.len;
     struct writer pins = writer_of(&row);
-    secret_store_write_reference(&pins, (struct secret_reference){DB, version});
+    secret_reference_write(&pins, (struct secret_reference){DB, version});
     const struct fleet_release release = {.hash = {hash, sizeof(hash)},
                                           .manifest = {row.data, size},
                                           .secrets = bytes_from(buf_bytes(&row), size)};
@@ -59,9 +59,9 @@ static void names_are_paths_with_or_without_a_version(void **state)
                          "secret:a#", "secret:a#0",  "secret:a#4294967296"};
     struct secret_reference name;
     for (size_t i = 0; i < sizeof(bad) / sizeof(bad[0]); i++) {
-        assert_false(secret_store_parse_reference(bytes_of_str(bad[i]), &name));
+        assert_false(secret_reference_parse(bytes_of_str(bad[i]), &name));
     }
-    assert_true(secret_store_parse_reference(BYTES_LITERAL("secret:shop/db#12"), &name));
+    assert_true(secret_reference_parse(BYTES_LITERAL("secret:shop/db#12"), &name));
     assert_true(bytes_eq(name.path, DB) && name.version == 12);
 }
 
@@ -123,7 +123,7 @@ static void the_number_of_secrets_is_limited(void **state)
     for (uint32_t i = 1; i < SECRET_STORE_PATHS_MAX; i++) {
         char digits[TEXT_U64_MAX];
         struct writer body = apply_body_begin(&w->body);
-        secret_store_write_reference(&body, (struct secret_reference){text_u64(i, digits), 1});
+        secret_reference_write(&body, (struct secret_reference){text_u64(i, digits), 1});
         write_raw(&body, BYTES_LITERAL("\0\0\0")); /* a restored row is not counted first */
         OK(world_run(w, SECRET_STORE_CMD_AGAIN));
     }

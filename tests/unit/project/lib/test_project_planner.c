@@ -278,7 +278,7 @@ static void new_values_follow_the_order_without_a_migration_and_outlast_a_rollba
     assert_int_equal(stable_release("edge").repeats, 0);
     OK(request(DEPLOYMENT_OP_ROLLBACK, 0, false));
     EXPECT("succeeded", "edge1 ");
-    assert_int_equal(secret_store_pinned_version(stable_release("edge").secrets, KEY), 2);
+    assert_int_equal(secret_reference_pinned_version(stable_release("edge").secrets, KEY), 2);
     assert_int_equal(shop.migrations, 1);
     assert_true(is_stopped("edge"));
 }
@@ -585,7 +585,7 @@ static void newer_values_and_a_rollback_take_over_from_a_hung_restart(void **sta
     assert_int_equal(service_row(3, "api").progress.state, DEPLOYMENT_SERVICE_SKIPPED);
     shop.is_hanging = false;
     EXPECT("succeeded", "api2 api2 web1 api1 ");
-    assert_int_equal(secret_store_pinned_version(stable_release("web").secrets, KEY), 3);
+    assert_int_equal(secret_reference_pinned_version(stable_release("web").secrets, KEY), 3);
 }
 
 static void a_new_auth_outlasts_the_rollback_of_a_rename(void **state)
