@@ -380,8 +380,10 @@ finish_upgrade() {
     for step in restore analyze_and_verify; do
         PGDATA=$PGDATA.new sh "$0" with_temporary_server $step "$@" <"$UPGRADE/dump" >>"$UPGRADE/log" 2>&1 && continue
         rm -rf "$UPGRADE/dump" "$PGDATA.new"
-        { grep -v ' LOG: ' "$UPGRADE/log" | tail -n 8; echo "The dump does not load, so the data is unchanged."; } |
-            tee "$UPGRADE/failure" >&2
+        {
+            grep -v ' LOG: ' "$UPGRADE/log" | tail -n 8
+            echo "The dump does not load, so the data is unchanged. $(grep -o 'ERROR: .*' "$UPGRADE/log" | tail -n 1)"
+        } | tee "$UPGRADE/failure" >&2
         exit 1
     done
     grep '^warning: ' "$UPGRADE/log" >&2 || true

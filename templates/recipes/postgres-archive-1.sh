@@ -206,7 +206,7 @@ unpack_log() {
         head -c $((segment_size - size)) /dev/zero >>"$file"
         # pg_waldump reads the header of any file. A base backup begins in a new segment, so it does
         # not need the first one.
-        [ "$size" -gt 0 ] && [ $((at % segment_size)) -eq 0 ] || rm "$file"
+        if [ "$size" -le 0 ] || [ $((at % segment_size)) -ne 0 ]; then rm "$file"; fi
         [ "$size" -eq "$segment_size" ] || break
         at=$((at - at % segment_size + segment_size))
     done

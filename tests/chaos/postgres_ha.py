@@ -382,7 +382,7 @@ class Database:
         self.site.operator.write("shop/flotilla.yaml", text)
         output = self.shell("flotilla deploy --upgrade-database", 1)
         print(output, flush=True)
-        check("violates check constraint" in output, output)
+        check("violates check constraint" in output and "has halted" not in output, output)
         self.wait_for_commits()
         self.sql("DROP TABLE broken; DROP FUNCTION valid")
 

@@ -410,23 +410,6 @@ static int begin_database_upgrade(const struct deploy_command *d,
     return code;
 }
 
-/* The cluster refuses to start a server whose successor runs. A group stays paused until its first
- * member is back, so that one comes first. */
-static void start_former_servers(const struct deploy_service_definition *s)
-{
-    if (cli_fleet_complete_action(&s->work, s->conversion.former_server, "start") != CLIENT_OK) {
-        (void)client_next(CLIENT_FAILED,
-                          "deploy this file or the earlier one with --upgrade-database");
-        return;
-    }
-    for (void *at = json_object_iter(s->predecessors); at != NULL;
-         at = json_object_iter_next(s->predecessors, at)) {
-        if (strcmp(json_object_iter_key(at), s->conversion.former_server) != 0) {
-            (void)cli_fleet_complete_action(&s->work, json_object_iter_key(at), "start");
-        }
-    }
-}
-
 static int release_with_database_upgrades(struct deploy_command *d)
 {
     pid_t children[DOC_SERVICES_MAX] = {0};
@@ -434,14 +417,9 @@ static int release_with_database_upgrades(struct deploy_command *d)
     for (size_t i = 0; i < d->count && code == CLIENT_OK; i++) {
         code = begin_database_upgrade(d, &d->services[i], &children[i]);
     }
-    const bool is_dumped = code == CLIENT_OK;
     code = code == CLIENT_OK ? cli_deploy_release(d) : code;
     for (size_t i = 0; i < d->count; i++) {
         database_upgrade_end(children[i]);
-        if (is_dumped && code != CLIENT_OK && changes_ha(&d->services[i]) &&
-            !is_member(&d->services[i])) {
-            start_former_servers(&d->services[i]);
-        }
     }
     return code;
 }

@@ -93,8 +93,10 @@ static void add_password_of_url(struct bytes word, struct found_passwords *found
     if (bytes_has_prefix(after_scheme, BYTES_LITERAL("//"))) {
         struct bytes authority = bytes_from(after_scheme, strlen("//"));
         authority.len = bytes_find(authority, '/');
-        if (bytes_has_prefix(authority, BYTES_LITERAL("${"))) { /* it may contain a colon */
-            authority = bytes_from(authority, bytes_find(authority, '}'));
+        const struct bytes from_dollar =
+            bytes_from(authority, count_leading(authority, "$:", false));
+        if (bytes_has_prefix(from_dollar, BYTES_LITERAL("${"))) { /* it may contain a colon */
+            authority = bytes_from(from_dollar, bytes_find(from_dollar, '}'));
         }
         const size_t colon = bytes_find(authority, ':');
         const size_t at = bytes_find(authority, '@');

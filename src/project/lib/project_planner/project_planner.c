@@ -228,14 +228,15 @@ static bool resume_predecessors(struct project_plan *p, struct planned_service *
 {
     struct bytes list = s->row.predecessors;
     const struct deployment_member *member = &s->member;
-    if (list.len == 0 || (member->live.number > 0 && !member->service.stopped)) {
+    const bool stays = planner_runs_earlier_proxy(s);
+    if (list.len == 0 || (!stays && member->live.number > 0 && !member->service.stopped)) {
         return false;
     }
-    if (member->exists && !member->service.stopped) {
+    if (!stays && member->exists && !member->service.stopped) {
         planner_send_order(p, s, FLEET_STOP);
         return true;
     }
-    if (s->has_processes) {
+    if (!stays && s->has_processes) {
         return !planner_is_overdue(p, s);
     }
     for (struct planned_service *old; (old = planner_next_listed(p, &list)) != NULL;) {

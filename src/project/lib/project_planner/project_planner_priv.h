@@ -65,6 +65,9 @@ struct planned_service *planner_next_listed(const struct project_plan *p, struct
 bool planner_is_overdue(const struct project_plan *p, const struct planned_service *s);
 /* True if the deployment has a release for the service, but has not begun it. */
 bool planner_is_unreleased(const struct planned_service *s);
+/* True if the service still runs an earlier release, and that release has no volume, as with the
+ * proxy of a database. Its predecessors can then run beside it. */
+bool planner_runs_earlier_proxy(const struct planned_service *s);
 void planner_fail(struct planned_service *s, struct bytes reason);
 void planner_send_order(struct project_plan *p, struct planned_service *s,
                         enum fleet_operation operation);

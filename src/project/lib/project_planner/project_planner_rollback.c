@@ -163,7 +163,7 @@ static void assess_service(struct project_plan *p, struct planned_service *s)
     } else if (is_released && s->row.is_database && (live->number > 0 || progress->before > 0)) {
         s->is_busy = is_rolling;
         s->is_leaving = s->row.predecessors.len > 0; /* if it fails */
-        if (s->is_leaving && !is_rolling) {
+        if (s->is_leaving && !is_rolling && !planner_runs_earlier_proxy(s)) {
             halt(p, s, "is a database, and has replaced another service", BYTES_LITERAL(""));
         }
     } else if (is_foreign || (is_released && progress->before > 0 &&

@@ -126,6 +126,14 @@ bool planner_is_unreleased(const struct planned_service *s)
     return s->row.action == DEPLOYMENT_RELEASE && s->next.progress.release == 0;
 }
 
+bool planner_runs_earlier_proxy(const struct planned_service *s)
+{
+    const struct fleet_row *live = &s->member.live;
+    return live->number > 0 && live->number == s->next.progress.before &&
+           s->manifest.volumes.count > 0 &&
+           !manifest_row_has(live->release.manifest, offsetof(struct manifest, volumes), NULL);
+}
+
 bool planner_is_overdue(const struct project_plan *p, const struct planned_service *s)
 {
     const struct manifest *m = &s->manifest;

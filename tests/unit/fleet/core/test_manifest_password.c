@@ -33,6 +33,7 @@ static void variables_have_passwords_by_their_name_or_within_their_value(void **
         {"DB_PASSWORD", "short1", ""},
         {"DB_PASSWORD", "secret:shop/password", ""},
         {"DATABASE_URL", "postgres://shop:${secret:password}@db/shop", ""},
+        {"DATABASE_URL", "postgres://app${secret:key|login_suffix}:${secret:key|url}@db/app", ""},
         {"JWT_SECRET", "/run/secrets/jwt", ""},
         {"JWT_SECRET", "/k7Qm/2xVb9w==", "/k7Qm/2xVb9w==\n"},
         {"API_TOKEN", "-k7Qm_2xVb9w", "-k7Qm_2xVb9w\n"},

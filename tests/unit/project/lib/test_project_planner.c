@@ -322,6 +322,23 @@ static void a_service_that_hands_over_its_volume_stops_first_and_is_released_las
     assert_false(is_stopped("old"));
 }
 
+static void members_resume_if_their_proxy_fails_to_become_the_server(void **state)
+{
+    (void)state;
+    SUBMIT({"one", .version = 1}, {"two", .version = 1, .row.after = NAMES("one")},
+           {"db", .version = 1, .row.after = NAMES("two")});
+    EXPECT("succeeded", "one1 two1 db1 ");
+    for (int is_atomic = 0; is_atomic <= 1; is_atomic++) {
+        OK(submit_file(is_atomic, FILE_OF(DB(2, CRASHES, .keys = "volumes: [data]\n",
+                                             .row.predecessors = NAMES("one\0two")),
+                                          REMOVED("one"), REMOVED("two"))));
+        RUN_UNTIL(shop.events[0] != '\0');
+        assert_true(is_stopped("one") && is_stopped("two"));
+        EXPECT(is_atomic ? "rolled_back" : "failed", "db2 ");
+        assert_false(is_stopped("one") || is_stopped("two") || is_stopped("db"));
+    }
+}
+
 static void a_cycle_of_needs_does_not_block_a_rollback(void **state)
 {
     (void)state;
@@ -721,6 +738,7 @@ int main(void)
         CASE(new_values_follow_the_order_without_a_migration_and_outlast_a_rollback),
         CASE(a_predecessor_stops_first_and_resumes_if_its_successor_fails),
         CASE(a_service_that_hands_over_its_volume_stops_first_and_is_released_last),
+        CASE(members_resume_if_their_proxy_fails_to_become_the_server),
         CASE(a_cycle_of_needs_does_not_block_a_rollback),
         CASE(a_lock_rejects_and_cancels_deployments),
         CASE(the_queue_and_the_history_are_bounded_but_keep_what_a_rollback_needs),
