@@ -146,6 +146,7 @@ def the_archive_expires_with_its_volume_but_not_with_a_wrong_clock() -> None:
         rig.wait_until("the shorter pieces are deleted", lambda: before - list_snapshots(site), LIMIT_S, 0.5)
         site.run("backups", "restore", "db", "--at", with_row)
         check(site.sql("TABLE orders") == "1", "the row is lost")
+        clock.set(0)  # the records have the database's times, and those of a removed volume expire by their age
         site.run("remove", "db", "--yes")
         site.run("volume", "rm", "db-data", "--yes")
         rig.wait_until("the archiver has ended", lambda: not has_archiver(site), LIMIT_S, 0.5)

@@ -602,29 +602,51 @@ static int finish_restore(const struct cluster_restore *r)
     return CLIENT_OK;
 }
 
+/* Finds the newest readable partial backup since the chosen one. `*ret_id` is NULL if there is
+ * none. */
+static int read_newer_partial_backup(const struct cluster_restore *r, const char **ret_id,
+                                     json_t **ret_index)
+{
+    struct offsite_command_context *o = r->o;
+    json_t *backups = NULL;
+    const char *cluster = "";
+    CLIENT_TRY(offsite_list_snapshots_by_tag(o, OFFSITE_TAG, &backups));
+    JSON_IN_FOREACH (backup, backups) {
+        if (cli_fleet_field_is(backup, "short_id", client_text(r->index, "id"))) {
+            cluster = offsite_cluster_of(backup);
+        }
+    }
+    *ret_id = NULL;
+    JSON_IN_FOREACH (backup, backups) { /* the newest comes first */
+        const char *id = client_text(backup, "short_id");
+        if (!offsite_belongs_to(backup, cluster)) {
+            continue;
+        }
+        if (!offsite_is_partial(backup)) {
+            break;
+        }
+        if (offsite_read_backup_index(o, id, ret_index) == CLIENT_OK &&
+            offsite_annotate_parts(o, *ret_index) == CLIENT_OK) {
+            *ret_id = id;
+            break;
+        }
+        (void)client_fail(o->client, CLIENT_OK,
+                          "warning: backup %s is unreadable, so its newer data is not restored",
+                          id);
+    }
+    return CLIENT_OK;
+}
+
 /* The partial backups since the chosen one have newer data. The last of them has all of it. */
 static int use_newer_partial_backup(const struct cluster_restore *r)
 {
     struct offsite_command_context *o = r->o;
     json_t *parts = json_object_get(r->index, "volumes");
-    json_t *backups = NULL;
     json_t *index = NULL;
-    const json_t *newest = NULL;
-    CLIENT_TRY(offsite_list_snapshots_by_tag(o, OFFSITE_TAG, &backups));
-    JSON_IN_FOREACH (backup, backups) {
-        if (cli_fleet_field_is(backup, "short_id", client_text(r->index, "id"))) {
-            newest = offsite_newest_of_cluster(backups, offsite_cluster_of(backup));
-        }
-    }
-    if (!offsite_is_partial(newest)) {
+    const char *id = NULL;
+    CLIENT_TRY(read_newer_partial_backup(r, &id, &index));
+    if (id == NULL) {
         return CLIENT_OK;
-    }
-    const char *id = client_text(newest, "short_id");
-    if (offsite_read_backup_index(o, id, &index) != CLIENT_OK ||
-        offsite_annotate_parts(o, index) != CLIENT_OK) {
-        return client_fail(o->client, CLIENT_OK,
-                           "warning: backup %s is unreadable, so its newer data is not restored",
-                           id);
     }
     json_t *newer = json_object_get(index, "volumes");
     OFFSITE_FOREACH_KEY (at, newer) {
