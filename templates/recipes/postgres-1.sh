@@ -320,7 +320,8 @@ prepare_upgrade() {
     [ -z "${GROUP:-}" ] || become_primary
     life=$(server_life)
     [ -n "${GROUP:-}" ] || [ "${1#ha-}" = "$1" ] || [ "$(sql -c "SELECT count(*) FROM pg_hba_file_rules WHERE
-        user_name <> '{all}' OR database NOT IN ('{all}', '{replication}') OR auth_method = 'reject'")" = 0 ] ||
+        user_name <> '{all}' OR database NOT IN ('{all}', '{replication}') OR auth_method = 'reject' OR
+        type NOT IN ('local', 'host') OR address NOT IN ('all', '127.0.0.1', '::1')")" = 0 ] ||
         fail 'A database with "ha" cannot keep your own rules in pg_hba.conf. Remove them first.'
     printf '%s\n' "$2" >/dev/shm/upgrade.sh
     sql -c "COPY (SELECT WHERE false) TO PROGRAM

@@ -56,6 +56,12 @@ clean_up_logins() {
     echo "SELECT format('DROP ROLE %I', rolname) $logins AND NOT rolcanlogin \\gexec" | sql || true
 }
 
+# The members of a pasted group replicate as "app" until they have a superuser of their own.
+if [ -n "${GROUP:-}" ] && [ ! -e "$PGDATA/has_superuser" ] && [ "${FLOTILLA_PASSWORDS#* }" != "$FLOTILLA_PASSWORDS" ]; then
+    echo 'The members still replicate as "app". If you have created a role "postgres", rename it.' >&2
+    exit 1
+fi
+
 # A standby waits until it has replayed the primary's change, or has become the primary. The primary of
 # a pasted group does not run this script, so its standbys make the change there.
 while :; do

@@ -161,7 +161,8 @@ def load_dump(turn: Turn) -> None:
         world.eventually(5, lambda: soak_promises.check_items(environment, "row", soak_visitors.read(world, environment, "/list/row").split(), before))
 
     dumped = world.now()
-    dump = turn.repeat(*shell_command(turn, 'pg_dump "$DATABASE_URL"')).output
+    server = environment.database_members()[0] if environment.has_ha else environment.names["db"]  # pg_dump must have the server's version
+    dump = turn.repeat("exec", *environment.flags, server, "--", "sh", "-c", 'PGPASSWORD=$POSTGRES_PASSWORD pg_dump ${GROUP:+--host "$GROUP"}').output
     world.site.operator.write(f"/root/{environment.name}.sql", dump + insert(loaded))
     turn.repeat(*shell_command(turn, 'psql -Xc "$1" "$DATABASE_URL"', insert(replaced)))
     start = world.now()

@@ -63,6 +63,7 @@ def postgres_has_no_superuser_for_the_application_and_takes_any_password() -> No
         check(site.sql("TABLE orders") == "7", "the rename has lost the row")
         site.file.write_text(f"edition: 2\n{database_site.APPLICATION}  db: {{database: 'postgres:15', ha: true}}\n")
         check('a database without "ha"' in site.run("deploy", code=1), "the members would start on the files of another image")
+        check("needs 3 nodes" in site.run("deploy", "--upgrade-database", code=1), "the conversion would never end")
 
 
 def postgres_logins_act_as_the_application_and_survive_a_crash() -> None:

@@ -4,12 +4,18 @@
 #include "client/client_origin.h"
 #include "json_in/json_member.h"
 #include "level/level.h"
+#include "manifest/manifest_database.h"
 #include "manifest/manifest_project.h"
 #include "manifest/manifest_volume.h"
+#include "place/place.h"
 
 #include <stdio.h>
 
 #define DATA_SUFFIX "-data"
+
+enum {
+    GROUP_MEMBERS = 3
+};
 
 /* Returns the name that the project's file has for a row of the list of volumes. */
 static struct bytes written_name(const struct manifest *database, const json_t *volume)
@@ -28,16 +34,6 @@ static bool lists_volume(const struct manifest *service, const json_t *volume)
         }
     }
     return false;
-}
-
-struct bytes database_review_member_version(const struct manifest *member)
-{
-    for (uint32_t i = 0; i < member->env.count; i++) {
-        if (bytes_eq_str(member->env.at[i].name, "PG_MAJOR")) {
-            return member->env.at[i].text;
-        }
-    }
-    return BYTES_LITERAL("");
 }
 
 /* What the running services of a volume have in common with a database of the file. */
@@ -64,7 +60,7 @@ static void compare_server(const struct manifest *database, const json_t *user, 
     found->has_same_form |= json_is_true(json_object_get(user, "enabled"));
     found->has_other_major |=
         is_member && !bytes_eq(json_member_text(json_object_get(file, "env"), "PG_MAJOR"),
-                               database_review_member_version(database));
+                               manifest_member_version(database));
 }
 
 /* Returns the name of an image without its registry and tag. */
@@ -105,6 +101,28 @@ static int inspect_users(const struct client *client, const struct manifest *dat
     return CLIENT_OK;
 }
 
+/* The converted database would accept no client until all its members have a node. A project's
+ * token may be unable to list the nodes. */
+static int check_nodes_for_group(const struct client *client)
+{
+    json_t *listing = client_try_get_json(client, "/v1/fleet/nodes");
+    const bool is_known = listing != NULL;
+    size_t count = 0;
+    JSON_IN_FOREACH (node, json_object_get(listing, "nodes")) {
+        count += strcmp(client_text(node, "state"), "alive") == 0 &&
+                 !json_member_is_true(node, "draining") &&
+                 strstr(client_text(node, "labels"), PLACE_CONTAINERS_LABEL "=ready") != NULL;
+    }
+    json_decref(listing);
+    return !is_known || count >= GROUP_MEMBERS
+               ? CLIENT_OK
+               : client_next(client_fail(client, CLIENT_FAILED,
+                                         "nothing was changed, because the conversion needs %d "
+                                         "nodes that can run containers, and the cluster has %zu",
+                                         GROUP_MEMBERS, count),
+                             "add or start nodes, and see flotilla status");
+}
+
 static int check_kind_of_data(const struct client *client, const struct manifest *database,
                               const json_t *volume, struct database_conversion *conversion)
 {
@@ -132,7 +150,8 @@ static int check_kind_of_data(const struct client *client, const struct manifest
     }
     (void)snprintf(conversion->former_server, sizeof(conversion->former_server), "%s",
                    changes_form ? users.other_form : "");
-    return CLIENT_OK;
+    return is_member && (changes_form || users.has_other_major) ? check_nodes_for_group(client)
+                                                                : CLIENT_OK;
 }
 
 static int check_dropped_volume(const struct client *client, const struct manifest *database,

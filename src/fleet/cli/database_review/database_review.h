@@ -20,7 +20,5 @@ struct database_conversion {
 int database_review(const struct client *client, const struct manifest *database,
                     const struct manifest *const *all, size_t count,
                     struct database_conversion *conversion);
-/* Returns the major version of a member of a database with "ha". */
-struct bytes database_review_member_version(const struct manifest *member);
 
 #endif

@@ -366,10 +366,13 @@ static void succeed_former_servers(const struct deploy_command *d,
 static int plan_conversions(const struct deploy_command *d)
 {
     for (struct deploy_service_definition *s = d->services; s < d->services + d->count; s++) {
-        if (changes_ha(s) && !d->is_recorded) {
-            return client_fail(&d->work->client, CLIENT_FAILED,
-                               "adding or removing \"ha\" requires a file with \"edition: 2\" or "
-                               "\"project\"");
+        /* Without the edition, an interrupted command cancels the remaining releases. */
+        const bool has_group = changes_ha(s) || (s->conversion.is_allowed && is_member(s));
+        if (has_group && !(d->is_recorded && cli_deploy_has_edition(d))) {
+            return client_next(client_fail(&d->work->client, CLIENT_FAILED,
+                                           "nothing was changed, because --upgrade-database with "
+                                           "\"ha\" requires a file with \"edition: 2\""),
+                               "run flotilla modernize, and deploy the result first");
         }
         if (changes_ha(s)) {
             succeed_former_servers(d, s);
@@ -393,8 +396,8 @@ static int begin_database_upgrade(const struct deploy_command *d,
         return cli_usage(s->work.call,
                          "--upgrade-database cannot be combined with --detach for PostgreSQL");
     }
-    const struct bytes major = is_first_member ? database_review_member_version(&s->manifest)
-                                               : bytes_of_str(s->major_version);
+    const struct bytes major =
+        is_first_member ? manifest_member_version(&s->manifest) : bytes_of_str(s->major_version);
     const char *server = changes_ha(s) ? s->conversion.former_server : s->name;
     (void)snprintf(version, sizeof(version), "%s%.*s", is_first_member ? "ha-" : "",
                    BYTES_PRINT(major));

@@ -161,6 +161,16 @@ bool manifest_is_single_postgres(const struct manifest *m)
            m->place.replica_group.len == 0;
 }
 
+struct bytes manifest_member_version(const struct manifest *m)
+{
+    for (uint32_t i = 0; i < m->env.count && m->place.replica_group.len > 0; i++) {
+        if (bytes_eq_str(m->env.at[i].name, "PG_MAJOR")) {
+            return m->env.at[i].text;
+        }
+    }
+    return BYTES_LITERAL("");
+}
+
 bool manifest_archives_wal(const struct manifest *m)
 {
     return bytes_eq_str(m->backup.dump, MANIFEST_POSTGRES_RECIPE "dump") && !m->backup.skip &&

@@ -65,7 +65,7 @@ static void reconfigure(struct project_plan *p, struct planned_service *s,
     }
 }
 
-static void start_release(struct project_plan *p, struct planned_service *s)
+void planner_start_release(struct project_plan *p, struct planned_service *s)
 {
     const struct deployment *d = &p->next;
     const struct deployment_member *member = &s->member;
@@ -215,7 +215,7 @@ static void start_services(struct project_plan *p)
         if (s->is_leaving && (starts || s->is_busy)) {
             remove_service(p, s);
         } else if (starts) {
-            start_release(p, s);
+            planner_start_release(p, s);
         }
     }
 }

@@ -68,6 +68,14 @@ bool planner_is_unreleased(const struct planned_service *s);
 /* True if the service still runs an earlier release, and that release has no volume, as with the
  * proxy of a database. Its predecessors can then run beside it. */
 bool planner_runs_earlier_proxy(const struct planned_service *s);
+bool planner_serves_new_release(const struct planned_service *s);
+void planner_start_release(struct project_plan *p, struct planned_service *s);
+/* Releases the next member or the proxy of each database whose data is converted already. Returns
+ * false if none is due. */
+bool planner_continue_conversions(struct project_plan *p);
+/* True if the service is the first member of a database that gets `ha`, and none of that
+ * database's services has failed. */
+bool planner_can_finish_conversion(const struct project_plan *p, const struct planned_service *s);
 void planner_fail(struct planned_service *s, struct bytes reason);
 void planner_send_order(struct project_plan *p, struct planned_service *s,
                         enum fleet_operation operation);

@@ -55,7 +55,7 @@ static struct deployment_service describe_target(struct project_plan *p,
     return target;
 }
 
-static bool serves_new_release(const struct planned_service *s)
+bool planner_serves_new_release(const struct planned_service *s)
 {
     const struct deployment_progress *progress = &s->next.progress;
     return s->next.action == DEPLOYMENT_RELEASE && progress->release != progress->before &&
@@ -68,11 +68,11 @@ static bool serves_new_release(const struct planned_service *s)
 static bool has_moved_to_new_schema(struct project_plan *p, struct planned_service *s)
 {
     struct bytes list = s->row.after;
-    if (!serves_new_release(s) || s->manifest.job.given || s->row.progress.before == 0) {
+    if (!planner_serves_new_release(s) || s->manifest.job.given || s->row.progress.before == 0) {
         return false;
     }
     for (const struct planned_service *at = s; at != NULL; at = planner_next_listed(p, &list)) {
-        if (at == s || (at->manifest.job.given && serves_new_release(at))) {
+        if (at == s || (at->manifest.job.given && planner_serves_new_release(at))) {
             const struct deployment_service before = describe_before(p, at);
             if (deployment_changes_schema(&before, &at->row)) {
                 return true;
@@ -163,7 +163,8 @@ static void assess_service(struct project_plan *p, struct planned_service *s)
     } else if (is_released && s->row.is_database && (live->number > 0 || progress->before > 0)) {
         s->is_busy = is_rolling;
         s->is_leaving = s->row.predecessors.len > 0; /* if it fails */
-        if (s->is_leaving && !is_rolling && !planner_runs_earlier_proxy(s)) {
+        if (s->is_leaving && !is_rolling && !planner_runs_earlier_proxy(s) &&
+            !planner_can_finish_conversion(p, s)) {
             halt(p, s, "is a database, and has replaced another service", BYTES_LITERAL(""));
         }
     } else if (is_foreign || (is_released && progress->before > 0 &&
@@ -239,11 +240,21 @@ static bool resume_unreleased_predecessors(struct project_plan *p)
 
 void planner_roll_back(struct project_plan *p)
 {
+    const struct bytes reason = p->next.reason;
     bool is_done = true;
+    bool is_converting = false;
     SERVICES_FOREACH (p, s) {
         s->next.command = DEPLOYMENT_NO_COMMAND; /* no job starts any more */
         assess_service(p, s);
         is_done = is_done && !s->wants_turn && !s->is_busy;
+        is_converting |=
+            s->is_busy && s->row.is_database && s->manifest.place.replica_group.len > 0;
+    }
+    /* A halt waits for the database too, because nothing is released afterwards. */
+    if (planner_continue_conversions(p) || (p->next.state == DEPLOYMENT_HALTED && is_converting)) {
+        p->next.state = DEPLOYMENT_ROLLING_BACK;
+        p->next.reason = reason;
+        return;
     }
     if (p->next.state == DEPLOYMENT_HALTED) {
         return;

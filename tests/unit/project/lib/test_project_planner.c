@@ -12,6 +12,8 @@
 #define API(...)          {"api", __VA_ARGS__, .row.after = NAMES("db\0migrate")}
 #define WEB(...)          {"web", __VA_ARGS__, .row.after = NAMES("api")}
 #define EDGE(...)         {"edge", __VA_ARGS__, .row.after = NAMES("web")}
+#define MEMBER(name, major, ...) {name, .version = __VA_ARGS__, .row.is_database = true, .keys = \
+    "env: {PG_MAJOR: '" major "'}\nvolumes: [" name "]\nplace: {replica_group: db}\n"}
 #define REMOVED(name)     {name, .row.action = DEPLOYMENT_REMOVE}
 #define SCHEMA(text)      .keys = MIGRATES, .row.schema = BYTES_LITERAL(text)
 #define RUN_UNTIL(done)   for (int n = 0; !(done); n++) { assert_true(n < 2000); run_round(); }
@@ -337,6 +339,27 @@ static void members_resume_if_their_proxy_fails_to_become_the_server(void **stat
         EXPECT(is_atomic ? "rolled_back" : "failed", "db2 ");
         assert_false(is_stopped("one") || is_stopped("two") || is_stopped("db"));
     }
+}
+
+static void a_rollback_finishes_the_conversion_of_a_group(void **state)
+{
+    (void)state;
+    SUBMIT(DB(1), {"other", .version = 1});
+    EXPECT("succeeded", "db1 other1 ");
+    SUBMIT(MEMBER("one", "15", 2, .row.predecessors = NAMES("db")),
+           MEMBER("two", "15", 2, .row.after = NAMES("one")),
+           DB(.version = 2, .row.after = NAMES("two")), {"other", .version = 2, CRASHES});
+    EXPECT("rolled_back", "other2 one2 two2 db2 ");
+    assert_false(is_stopped("db"));
+    SUBMIT(MEMBER("one", "17", 3), MEMBER("two", "17", 3, .row.after = NAMES("one")));
+    RUN_UNTIL(shop.events[0] != '\0');
+    OK(request(DEPLOYMENT_OP_ROLLBACK, 0, false));
+    EXPECT("rolled_back", "one3 two3 ");
+    /* Any other change of the first member may be the reason for the rollback. */
+    SUBMIT(MEMBER("one", "17", 4), MEMBER("two", "17", 4, .row.after = NAMES("one")));
+    RUN_UNTIL(shop.events[0] != '\0');
+    OK(request(DEPLOYMENT_OP_ROLLBACK, 0, false));
+    EXPECT("rolled_back", "one4 ");
 }
 
 static void a_cycle_of_needs_does_not_block_a_rollback(void **state)
@@ -739,6 +762,7 @@ int main(void)
         CASE(a_predecessor_stops_first_and_resumes_if_its_successor_fails),
         CASE(a_service_that_hands_over_its_volume_stops_first_and_is_released_last),
         CASE(members_resume_if_their_proxy_fails_to_become_the_server),
+        CASE(a_rollback_finishes_the_conversion_of_a_group),
         CASE(a_cycle_of_needs_does_not_block_a_rollback),
         CASE(a_lock_rejects_and_cancels_deployments),
         CASE(the_queue_and_the_history_are_bounded_but_keep_what_a_rollback_needs),
