@@ -280,6 +280,8 @@ class Database:
         users = "flotilla exec {} -- psql -U postgres -XAtc 'SELECT usename FROM pg_stat_replication'"
         wait_until("the standbys log in as postgres", lambda: self.shell(users.format(self.member("Leader"))).split() == ["postgres"] * 2, LIMIT_S, 2)
         self.check_rows()
+        if self.was_pasted:
+            self.shell("flotilla deploy")  # the client still has the pasted URL, which does not encode the password
         self.site.operator.write("password", "it's a \\ $new; one")
         self.shell("flotilla secret set db-password <../password")
         wait_until("the client has the password", lambda: "one@" in self.shell("flotilla exec writer -- sh -c 'echo $DATABASE_URL' || true"), LIMIT_S, 2)
