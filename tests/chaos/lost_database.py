@@ -153,7 +153,7 @@ def the_loss_of_all_machines_loses_a_minute_with_off_site_backups() -> None:
 
 def an_unreachable_target_is_listed_and_leaves_a_known_gap() -> None:
     def as_superuser(*statements: str) -> str:
-        return str(site.flotilla("exec", "shop/db", "--", "psql", "-XAtq", "-U", "postgres", given=";\n".join(statements))).strip()
+        return str(site.flotilla("exec", "shop/db", "--", "psql", "-XAtq", "-v", "ON_ERROR_STOP=1", "-U", "postgres", "app", given=";\n".join(statements))).strip()
 
     def listed() -> str:
         return next((json.dumps(problem) for problem in site.leader().api("/v1/flotilla/problems")["problems"] if problem["code"] == "wal_archive_behind"), "")
@@ -194,7 +194,7 @@ def a_slow_or_dead_expiry_pauses_the_archive_for_less_than_a_minute() -> None:
         return time.monotonic()
 
     def check_pause(start: float) -> None:
-        sql(site, "INSERT INTO rows DEFAULT VALUES")
+        site.flotilla("exec", "shop/db", "--", "psql", "-Xc", "INSERT INTO rows DEFAULT VALUES")  # the application's machine may be off
         await_archive(site)
         print(f"# the archive has paused for {time.monotonic() - start:.0f} s", flush=True)
         check(time.monotonic() - start < LOSS_LIMIT_S, "the pause is too long")
