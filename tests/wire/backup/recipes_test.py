@@ -257,6 +257,17 @@ def mariadb_takes_any_password_and_loads_dumps() -> None:
         site.run("backups", "restore", "db")
         check(sql("SELECT sum(n) FROM orders") == "15", "the restored backup differs")
 
+        first_file = site.file.read_text()
+        newer = database_images.write(site.fleet.root / "images", "mariadb", "99.1.0")
+        site.file.write_text(re.sub("image: .*", f"image: {newer.reference}", first_file))
+        sql("INSERT INTO orders VALUES (10)")
+        site.run("deploy", "--upgrade-database")
+        sql("DROP TABLE orders")
+        site.file.write_text(first_file)
+        for command in ("stop db", "volume rm shop-db-data --yes", "deploy --only db", "backups restore db"):
+            site.run(*command.split())
+        check(sql("SELECT sum(n) FROM orders") == "25", "the upgrade cannot be undone")
+
 
 def redis_takes_any_password_and_is_restored() -> None:
     with deployed(PROGRAM, "redis") as site:

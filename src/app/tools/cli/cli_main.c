@@ -1,4 +1,5 @@
 /* Finds the command that the program's arguments name, and runs it. */
+#include "backups_cli/backups_cli.h"
 #include "cli/cli.h"
 #include "cli/cli_help.h"
 #include "cli_common/cli_common.h"
@@ -103,8 +104,8 @@ static int report_extra_argument(const struct cli_call *call, const char *word)
 static int run_command(const struct cli_command *command, int name_argc, int argc, char **argv)
 {
     static const struct cli_help_callbacks PROGRAM = {
-        cli_print_command_help, report_extra_argument, cli_find_reason,
-        project_cli_belongs_to_namesake, project_cli_find_owner};
+        cli_print_command_help,          report_extra_argument,  cli_find_reason,
+        project_cli_belongs_to_namesake, project_cli_find_owner, backups_take_now};
     const struct cli_table *table = cli_table_of(command);
     char title[2 * CLI_NAME_MAX];
     (void)snprintf(title, sizeof(title), "flotilla %s", command->name);

@@ -17,6 +17,9 @@ int backups_run_action(const struct cli_call *call);
  * machine. */
 int backups_run_verb(const struct cli_work *work, int (*body)(struct offsite_command_context *o));
 
+/* Implements `back_up` of struct cli_help_callbacks, for a command of another subsystem. */
+int backups_take_now(const struct cli_work *work);
+
 /* The word of a request which says that the caller's terminal can answer questions. */
 #define BACKUPS_TERMINAL "terminal"
 

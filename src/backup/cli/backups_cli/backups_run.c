@@ -262,6 +262,18 @@ static int run_on_a_node(const struct cli_work *work)
                      "run flotilla cluster up again, which installs restic");
 }
 
+int backups_take_now(const struct cli_work *work)
+{
+    const struct flag_table no_flags = {0};
+    const struct cli_command command = {.name = "backups now", .flags = &no_flags};
+    struct offsite_options options = {0};
+    struct cli_call call = *work->call;
+    call.command = &command;
+    call.argc = 0;
+    return run_on_a_node(
+        &(struct cli_work){.call = &call, .own = &options, .client = work->client});
+}
+
 void backups_mention_all_projects(const struct cli_work *work)
 {
     if (getenv(BACKUP_SCHEDULE_VARIABLE) == NULL && cli_directory_has_edition()) {

@@ -49,6 +49,8 @@ struct cli_help_callbacks {
      * result is borrowed from `view`. `*ret_is_used` says whether its project uses the thing. */
     const char *(*find_owner)(const struct cli_view *view, enum cli_subject subject,
                               const char *name, bool *ret_is_used);
+    /* Does what `flotilla backups now` does, with the client of `work`. Returns an exit code. */
+    int (*back_up)(const struct cli_work *work);
 };
 
 /* The arguments passed to a command's `run` function. */

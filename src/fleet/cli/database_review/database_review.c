@@ -44,7 +44,8 @@ struct volume_users {
     /* Of the services with backup.dump: */
     const char *other_form; /* the name of one that differs in "ha", or NULL */
     bool has_same_form;     /* another one does not, and is not stopped */
-    bool has_other_major;   /* one is a member of a group of another version */
+    bool has_other_image;
+    bool has_other_major; /* one is a member of a group of another version */
 };
 
 static void compare_server(const struct manifest *database, const json_t *user, const json_t *file,
@@ -53,6 +54,7 @@ static void compare_server(const struct manifest *database, const json_t *user, 
     const bool is_member =
         json_member_text(json_object_get(file, "place"), "replica_group").len > 0;
     found->dumped_port = client_number(file, "port");
+    found->has_other_image |= !bytes_eq(json_member_text(file, "image"), database->image);
     if (is_member != (database->place.replica_group.len > 0)) {
         found->other_form = client_text(user, "name");
         return;
@@ -148,6 +150,7 @@ static int check_kind_of_data(const struct client *client, const struct manifest
                            "to convert the data, run flotilla deploy --upgrade-database; the "
                            "database accepts no clients meanwhile");
     }
+    conversion->has_new_image = users.has_other_image;
     (void)snprintf(conversion->former_server, sizeof(conversion->former_server), "%s",
                    changes_form ? users.other_form : "");
     return is_member && (changes_form || users.has_other_major) ? check_nodes_for_group(client)

@@ -8,7 +8,8 @@
 #include "manifest/manifest.h"
 
 struct database_conversion {
-    bool is_allowed; /* by --upgrade-database */
+    bool is_allowed;    /* by --upgrade-database */
+    bool has_new_image; /* the data's server runs an image of another name or tag */
     /* The service that has the data, if the file adds or removes "ha"; otherwise empty. */
     char former_server[MANIFEST_NAME_MAX + 1];
 };
@@ -16,7 +17,7 @@ struct database_conversion {
 /* Fails if the cluster cannot run recipes, if `database` would be empty while the file drops a
  * running database of its kind, or if its volume has data that it cannot use or may not convert.
  * `database` is a service of a recipe, and `all` has the `count` services of its file. Sets
- * `conversion->former_server`, and returns an exit code. */
+ * the other fields of `conversion`, and returns an exit code. */
 int database_review(const struct client *client, const struct manifest *database,
                     const struct manifest *const *all, size_t count,
                     struct database_conversion *conversion);

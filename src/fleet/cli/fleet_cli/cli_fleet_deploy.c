@@ -413,10 +413,34 @@ static int begin_database_upgrade(const struct deploy_command *d,
     return code;
 }
 
+/* MySQL, MariaDB and Redis convert their files in place, so only a backup can undo that. */
+static int back_up_before_conversion(const struct deploy_command *d)
+{
+    const struct deploy_service_definition *converted = NULL;
+    for (const struct deploy_service_definition *s = d->services; s < d->services + d->count; s++) {
+        if (s->conversion.is_allowed && s->conversion.has_new_image && !is_member(s) &&
+            !manifest_is_single_postgres(&s->manifest) && !s->options.force) {
+            converted = s;
+        }
+    }
+    if (converted == NULL) {
+        return CLIENT_OK;
+    }
+    (void)client_fail(&d->work->client, CLIENT_OK,
+                      "taking a backup first, because %s converts its files in place",
+                      converted->name);
+    return d->work->call->program->back_up(d->work) == CLIENT_OK
+               ? CLIENT_OK
+               : client_next(
+                     client_fail(&d->work->client, CLIENT_FAILED,
+                                 "nothing was changed, because the backup has failed"),
+                     "see flotilla backups status; to convert without a backup, add --force");
+}
+
 static int release_with_database_upgrades(struct deploy_command *d)
 {
     pid_t children[DOC_SERVICES_MAX] = {0};
-    int code = CLIENT_OK;
+    int code = back_up_before_conversion(d);
     for (size_t i = 0; i < d->count && code == CLIENT_OK; i++) {
         code = begin_database_upgrade(d, &d->services[i], &children[i]);
     }
