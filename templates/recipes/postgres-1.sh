@@ -59,38 +59,45 @@ restore_settings() {
     done
 }
 
-# A role that this server already has keeps its password, and its superuser stays one. Since version
-# 16, only the server's first superuser can be a grantor. The rows are counted for "verify".
+# Copies the lines before the first database, and leaves the rest of the input unread. A role that
+# this server already has keeps its password, and its superuser stays one. Since version 16, only the
+# server's first superuser can be a grantor.
+adapt_roles() {
+    while IFS= read -r line; do
+        printf '%s\n' "$line"
+        case $line in '\connect '*) break ;; esac
+    done | awk -v setting="$SETTING" -v own="ALTER ROLE $PGUSER WITH " -v version="$1" '
+        BEGIN { print "CREATE TEMP TABLE kept AS SELECT oid, rolpassword FROM pg_authid;" }
+        index($0, setting) == 1 { print substr($0, length(setting) + 1) >"/dev/shm/settings" }
+        /^DROP ROLE / || index($0, own) == 1 { next }
+        /^GRANT / { sub(/ GRANTED BY [^;]*;$/, ";") }
+        /^GRANT / && version < 160000 { sub(/( WITH|,) INHERIT TRUE;$/, ";") }
+        /^CREATE ROLE / { $0 = "DO $do$BEGIN " $0 " EXCEPTION WHEN duplicate_object THEN END$do$;" }
+        /^\\connect / { print "UPDATE pg_authid a SET rolpassword = k.rolpassword FROM kept k WHERE a.oid = k.oid;" }
+        { print }'
+}
+
+# Older servers reject transaction_timeout, which pg_dump sets since version 17, and an older psql
+# rejects \restrict. This is no job for awk, whose time grows with the square of a row's size.
+adapt_statements() {
+    restrict=
+    psql --help=commands | grep -q '\\restrict' || restrict='/^\\\(un\)\{0,1\}restrict [a-zA-Z0-9]*$/d'
+    LC_ALL=C sed -e '/^COPY .* FROM stdin;$/,/^\\\.$/b' -e "$restrict" \
+        -e '/^SET idle_in_transaction/{n;/^SET transaction_timeout = 0;$/d;}' \
+        -e 's/^REFRESH MATERIALIZED VIEW /RESET search_path; &/' \
+        -e "s/^-- PostgreSQL database cluster dump complete.*/SELECT 'dump complete';/"
+}
+
+# The rows are counted for "verify".
 restore() {
     await_server
     rm -f /dev/shm/restored /dev/shm/settings
     PGOPTIONS="$PGOPTIONS -c timescaledb.restoring=on"
-    awk -v has_restrict="$(psql --help=commands | grep -c '\\restrict')" \
-        -v setting="$SETTING" -v own="ALTER ROLE $PGUSER WITH " -v version="$(sql -c 'SHOW server_version_num')" '
-        BEGIN { print "CREATE TEMP TABLE kept AS SELECT oid, rolpassword FROM pg_authid;" }
-        copying { copying = $0 != "\\."; rows += copying; print; next }
-        /^COPY .* FROM stdin;$/ { copying = 1 }
-        # pg_dump writes this line since version 17, and older servers reject it.
-        /^SET transaction_timeout = 0;$/ && previous ~ /^SET idle_in_transaction/ { next }
-        { previous = $0 }
-        # It writes these since August 2025, and an older psql rejects them.
-        !has_restrict && /^\\(un)?restrict [a-zA-Z0-9]+$/ { next }
-        /^REFRESH MATERIALIZED VIEW / { print "RESET search_path;" }
-        !connected && index($0, setting) == 1 {
-            print substr($0, length(setting) + 1) >"/dev/shm/settings"
-        }
-        !connected && (/^DROP ROLE / || index($0, own) == 1) { next }
-        !connected && /^GRANT / { sub(/ GRANTED BY [^;]*;$/, ";") }
-        !connected && /^GRANT / && version < 160000 { sub(/( WITH|,) INHERIT TRUE;$/, ";") }
-        !connected && /^CREATE ROLE / {
-            $0 = "DO $do$BEGIN " $0 " EXCEPTION WHEN duplicate_object THEN END$do$;"
-        }
-        /^\\connect / && !connected++ {
-            print "UPDATE pg_authid a SET rolpassword = k.rolpassword FROM kept k WHERE a.oid = k.oid;"
-        }
-        /^-- PostgreSQL database cluster dump complete/ { printf "%.0f\n", rows >"/dev/shm/restored" }
-        { print }' | sql -o /dev/null
-    [ -s /dev/shm/restored ] || fail "The dump is incomplete."
+    version=$(sql -c 'SHOW server_version_num')
+    { adapt_roles "$version" | adapt_statements; adapt_statements; } | sql -v QUIET=off -o /dev/shm/results >/dev/null
+    [ "$(tail -n 1 /dev/shm/results)" = 'dump complete' ] || fail "The dump is incomplete."
+    awk '/^COPY [0-9]+$/ { rows += $2 } END { printf "%.0f\n", rows }' /dev/shm/results >/dev/shm/restored
+    rm /dev/shm/results
     restore_settings
 }
 
@@ -111,9 +118,9 @@ verify() {
 
 # Prints the roles that the SQL file names as owners, as grantees or in policies. Fails for a file
 # that would not end up whole in the database "app". The file's statements are never rewritten,
-# because a line that looks like one may be part of a string.
+# because a line that looks like one may be part of a string. Long rows are cut, because they slow awk down.
 roles_of_script() {
-    awk -v role='("[^"]+"|[a-z_][a-z_0-9$]*)' '
+    cut -b -1000000 "$1" | awk -v role='("[^"]+"|[a-z_][a-z_0-9$]*)' '
         function add_list(text) {
             while (match(text, "^" role)) {
                 roles[substr(text, 1, RLENGTH)] = 1
@@ -136,7 +143,7 @@ roles_of_script() {
             if (unfinished || copying) problem = "is incomplete"
             if (problem != "") { print "The dump " problem "." >"/dev/stderr"; exit 1 }
             for (name in roles) if (name != "app" && name !~ /^pg_/) print name
-        }' "$1"
+        }'
 }
 
 # Gives "app" the objects of the roles, and drops them. Dropping a role would also drop its policies.
