@@ -13,6 +13,7 @@ import crashes  # noqa: E402
 import database_images  # noqa: E402
 import database_site  # noqa: E402
 import images  # noqa: E402
+import limits  # noqa: E402
 import machines  # noqa: E402
 import rig  # noqa: E402
 from database_site import DatabaseSite, deployed  # noqa: E402
@@ -92,8 +93,10 @@ def postgres_logins_act_as_the_application_and_survive_a_crash() -> None:
         site.run("deploy")
         check("with a fixed user name" in site.run("secret", "set", "db-password", given="fifth-password"), "the failed connections are not announced")
 
-        output = site.run("secret", "set", "db-password", given="x" * 3000, code=1)
-        check("the limit of 500 bytes" in output, output)
+        longest = limits.value("PASSWORD_BYTES_MAX")
+        site.run("secret", "set", "db-password", given="x" * longest)
+        output = site.run("secret", "set", "db-password", given="x" * (longest + 1), code=1)
+        check(f"the limit of {longest} bytes" in output, output)
         check(site.sql("SELECT n FROM orders") == "7", "the failed change has locked the application out")
 
 
