@@ -163,8 +163,8 @@ static const struct cli_command COMMANDS[] = {
 static const char TEXT[] =
     "For backups and their restore, see flotilla help backups. The commands below work on the files of\n"
     "the cluster's state. A node with a corrupt disk is repaired automatically by the other nodes. Use\n"
-    "flotilla recover only when quorum is permanently lost. The package saves the state to\n"
-    "/var/backups/flotilla every night, and flotilla snapshot restore reads those files.\n"
+    "flotilla recover only when quorum is permanently lost. Every night, the package saves the state\n"
+    "to /var/backups/flotilla. To restore such a file, run flotilla snapshot restore.\n"
     "  flotilla recover --data /var/lib/flotilla   show what a recovery from this node may lose\n";
 /* clang-format on */
 
