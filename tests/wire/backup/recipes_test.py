@@ -30,6 +30,18 @@ CALLER = """  caller:
     needs: [db]
     rollout: {healthy: 1s, watch: off}
 """
+READER = """edition: 2
+project: blog
+services:
+  reader:
+    image: %s
+    listen: none
+    container: {entrypoint: [sleep, '1000']}
+    env: {KEY: 'secret:shop/db-password'}
+    password: {variable: KEY, apply: 'echo "$FLOTILLA_PASSWORDS" >/dev/shm/versions'}
+    rollout: {healthy: 0s, watch: off}
+    stop: {grace: 1s}
+"""
 
 
 def change_password_under_load(site: DatabaseSite, call: str, variable: str, passwords: tuple[str, ...] = (PASSWORD,)) -> None:
@@ -286,6 +298,23 @@ def redis_takes_any_password_and_is_restored() -> None:
         check(site.shell("web", 'redis-cli -u "$REDIS_URL" get a') == "1", "the loaded key differs")
 
 
+def a_withdrawn_offer_hides_later_passwords() -> None:
+    with deployed(PROGRAM, "redis") as site:
+        first_file = site.file.read_text()
+        site.edit_file("  db:\n", "  db:\n    offer: secret:db-password to blog\n")
+        site.run("deploy")
+        other = site.fleet.root / "blog.yaml"
+        other.write_text(READER % re.findall("image: (.*)", first_file)[0])
+        site.run("deploy", str(other))
+        site.file.write_text(first_file)
+        site.run("deploy")
+        site.run("secret", "set", "db-password", given="the next password", code=1)  # the reader cannot follow
+        check(site.shell("web", "echo $REDIS_URL").count("the%20next") == 1, "the owner lacks the new password")
+        site.run("restart", "blog/reader")
+        versions = site.run("exec", "blog/reader", "--", "sh", "-c", "until grep -s : /dev/shm/versions; do sleep 0.1; done").strip()
+        check(versions.startswith("1:") and " " not in versions, versions)
+
+
 if __name__ == "__main__":
     if not database_site.has_requirements():
         sys.exit(rig.skip_all(database_site.REQUIREMENTS))
@@ -296,4 +325,4 @@ if __name__ == "__main__":
                                  modernize_keeps_the_data_and_the_backups_of_a_pasted_postgres,
                                  postgres_loads_the_dump_of_another_server_or_keeps_its_data,
                                  postgres_moves_to_another_major_version_or_keeps_serving, mariadb_takes_any_password_and_loads_dumps,
-                                 redis_takes_any_password_and_is_restored]))
+                                 redis_takes_any_password_and_is_restored, a_withdrawn_offer_hides_later_passwords]))

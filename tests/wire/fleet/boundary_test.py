@@ -274,6 +274,7 @@ AIMED_KEYS: list[Mapping[str, object]] = [
                                              "subject:$JS.API.>", "subject:_INBOX.>", "key:settings/", "key:shop-staging", "key:config/:ro", "znode:/", "znode:/services")),
     {**PROCESS, "needs": "orders", "project_names": ["orders"]},
     *(PROCESS | {key: {"A": f"secret:{path}"}} for key in ("env", "files") for path in ("password", "shop/key", "shop/key#1")),
+    {**CONTAINER, "env": {"A": "secret:shop/key"}, "password": {"variable": "A", "apply": "true"}},
     {**PROCESS, "env": {"A": "a${secret:shop/key}"}, "expand_env": True}, {**PROCESS, "variables": {"A": "secret:shop/key"}},
     {**PROCESS, "volumes": "shop-data"}, {**PROCESS, "volumes": "shop-data", "external_volumes": "shop-data"},
     {**PROCESS, "volumes": "shop-unused", "external_volumes": "shop-unused"}, {**PROCESS, "volumes": "shop-data", "external_volumes": "shop-data", "seed": {"shop-data": "."}},

@@ -76,6 +76,13 @@ static enum err read_wanted_passwords(void *context, struct table_txn *txn)
     TRY(fleet_get_row(txn, FLEET_RELEASE, bytes_of_str(it->key.name), it->memo.release, &row));
     TRY(secret_manager_decrypt(it->supervisor->deps.secrets, txn, &row.release, text,
                                &wanted->current, &wanted->note));
+    bool is_offered = false;
+    TRY(password_versions_check_offer(txn, &it->manifest, name.path, &is_offered));
+    if (!is_offered) { /* the owner's later versions must stay secret */
+        return append_to_list(&wanted->list,
+                              secret_reference_pinned_version(row.release.secrets, name.path),
+                              buf_bytes(&wanted->current));
+    }
     TRY(password_versions_find(txn, name.path, clk_wall_ms(), &wanted->versions));
     for (size_t i = 0; i < wanted->versions.count; i++) {
         name.version = wanted->versions.numbers[i];

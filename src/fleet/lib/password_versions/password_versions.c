@@ -87,15 +87,15 @@ static enum err find_running_instance(void *context, const struct fleet_row *row
     return err == ERR_OK && fleet_state_is_final(report.report.state) ? ERR_OK : ERR_EXISTS;
 }
 
-static enum err check_offer(const struct version_search *search, bool *ret_is_offered)
+enum err password_versions_check_offer(struct table_txn *txn, const struct manifest *m,
+                                       struct bytes path, bool *ret_is_offered)
 {
     char label[MANIFEST_NAME_MAX];
     struct err_note why = {{0}};
-    const struct bytes folder = bytes_of(search->path.data, bytes_find(search->path, '/'));
-    const bool is_own = folder.len == search->path.len ||
-                        bytes_eq(folder, manifest_project_label(search->manifest.project, label));
-    const enum err err =
-        is_own ? ERR_OK : project_scope_check_boundary(search->txn, &search->manifest, false, &why);
+    const struct bytes folder = bytes_of(path.data, bytes_find(path, '/'));
+    const bool is_own =
+        folder.len == path.len || bytes_eq(folder, manifest_project_label(m->project, label));
+    const enum err err = is_own ? ERR_OK : project_scope_check_boundary(txn, m, false, &why);
     *ret_is_offered = err == ERR_OK;
     return err_ignore(err_ignore(err, ERR_CONFLICT), ERR_DENIED);
 }
@@ -104,7 +104,7 @@ static enum err add_release_if_in_use(struct version_search *search, const struc
 {
     struct fleet_row service;
     bool is_offered = false;
-    TRY(check_offer(search, &is_offered));
+    TRY(password_versions_check_offer(search->txn, &search->manifest, search->path, &is_offered));
     TRY(fleet_get_row(search->txn, FLEET_SERVICE, row->name, 0, &service));
     search->release = row->number;
     const enum err err =

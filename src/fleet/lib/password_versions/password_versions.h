@@ -18,4 +18,8 @@ struct password_versions {
 ERR_CHECKED enum err password_versions_find(struct table_txn *txn, struct bytes path, clk_ms now_ms,
                                             struct password_versions *ret_versions);
 
+/* Says whether the secret `path` belongs to the service's project, or is still offered to it. */
+ERR_CHECKED enum err password_versions_check_offer(struct table_txn *txn, const struct manifest *m,
+                                                   struct bytes path, bool *ret_is_offered);
+
 #endif
