@@ -279,6 +279,7 @@ def dev_comes_up_again_after_access_init() -> None:
 
 def every_command_is_listed() -> None:
     names = set(re.findall(r"^  ([a-z-]+(?: [a-z-]+)*)  ", run("help", "all"), re.MULTILINE))
+    names |= {"backup", "snapshot save", "snapshot verify", "volume backup"}  # older commands, which the help does not list
     tried = {max((name for name in names if f"{line} ".startswith(f"{name} ")), key=len) for line in COMMANDS}
     # The verbs of `backups` need a restic repository. offsite_test.py and project_token_test.py run them with tokens.
     listed = tried | WITHOUT_TOKEN | WITH_CONTEXT | {name for name in names if name.startswith("backups ")}
