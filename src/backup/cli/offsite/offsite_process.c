@@ -20,6 +20,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <sys/prctl.h>
+#include <sys/socket.h>
 #include <unistd.h>
 
 #define PROGRESS_EVERY CLK_S(5)
@@ -151,7 +152,7 @@ int offsite_api_get_json(struct offsite_command_context *o, const char *target, 
 /* ---- child processes ------------------------------------------------------------------------- */
 
 /* A command in a service. This process has its tunnel, and a child copies the streams. The child
- * does nothing else, because it was forked from a process with threads. */
+ * does nothing else, because it may have been forked from a process with threads. */
 struct service_command {
     struct list link;
     const struct client *client;
@@ -161,7 +162,7 @@ struct service_command {
 
 static struct list service_commands = {&service_commands, &service_commands};
 
-static _Noreturn void run_relay(const struct service_command *command,
+static _Noreturn void run_relay(const struct client *client, int tunnel_fd,
                                 const struct offsite_child_process_spec *child)
 {
     const int null = open("/dev/null", O_RDWR | O_CLOEXEC);
@@ -170,40 +171,41 @@ static _Noreturn void run_relay(const struct service_command *command,
     /* Another descriptor would keep a pipe, a lock or a tunnel open. */
     const bool is_ready = dup2(child->input != 0 ? child->input : null, STDIN_FILENO) >= 0 &&
                           dup2(child->output != 0 ? child->output : null, STDOUT_FILENO) >= 0 &&
-                          dup2(tunnel_client_fd(command->tunnel), socket) >= 0 &&
-                          descriptors_close_from(socket + 1) &&
+                          dup2(tunnel_fd, socket) >= 0 && descriptors_close_from(socket + 1) &&
                           prctl(PR_SET_PDEATHSIG, SIGKILL) == 0;
-    const int code =
-        is_ready ? cli_fleet_relay_command(command->client, socket, false) : CLIENT_FAILED;
+    const int code = is_ready ? cli_fleet_relay_command(client, socket, false) : CLIENT_FAILED;
     client_exit_child(code < 0 ? RELAY_CUT_OFF : code != 0);
 }
 
+/* The fork comes before the tunnel's thread. A thread allocates much while it starts, and a child
+ * of a sanitized build would inherit the allocator's lock. */
 static pid_t spawn_in_service(const struct offsite_command_context *o,
                               const struct offsite_child_process_spec *child)
 {
     struct cli_work work = *o->work;
     struct tunnel_client *tunnel = NULL;
+    int ends[2] = {-1, -1};
     work.client = *o->client;
-    if (cli_fleet_start_command(
-            &work, &(struct cli_fleet_command){child->service, child->argv, NULL, false},
-            &tunnel) != CLIENT_OK) {
+    (void)fflush(NULL);
+    const pid_t pid = socketpair(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0, ends) == 0 ? fork() : -1;
+    if (pid == 0) {
+        run_relay(o->client, ends[0], child);
+    }
+    const struct cli_fleet_command request = {child->service, child->argv, NULL, false, ends[1]};
+    const int code = pid > 0 ? cli_fleet_start_command(&work, &request, &tunnel)
+                             : client_fail(o->client, CLIENT_FAILED, "cannot start a process: %s",
+                                           strerrordesc_np(errno));
+    (void)close(ends[0]);
+    if (code != CLIENT_OK) {
+        (void)close(ends[1]);
+        if (pid > 0) {
+            (void)kill(pid, SIGKILL);
+            (void)program_wait(pid);
+        }
         return 0;
     }
     struct service_command *command = mem_alloc(sizeof(*command));
-    *command = (struct service_command){.client = o->client, .tunnel = tunnel};
-    (void)fflush(NULL);
-    const pid_t pid = fork();
-    if (pid == 0) {
-        run_relay(command, child);
-    }
-    if (pid < 0) {
-        (void)client_fail(o->client, CLIENT_FAILED, "cannot start a process: %s",
-                          strerrordesc_np(errno));
-        tunnel_client_abort(tunnel);
-        mem_free(command);
-        return 0;
-    }
-    command->relay = pid;
+    *command = (struct service_command){.client = o->client, .tunnel = tunnel, .relay = pid};
     list_push_back(&service_commands, &command->link);
     return pid;
 }

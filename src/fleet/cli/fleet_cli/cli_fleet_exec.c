@@ -257,8 +257,8 @@ int cli_fleet_start_command(const struct cli_work *work, const struct cli_fleet_
                                      "standard input");
     }
     if (code == CLIENT_OK) {
-        code = tunnel_client_open(&work->client, node, EXEC_TUNNEL_KIND, buf_bytes(&argument),
-                                  ret_tunnel);
+        code = tunnel_client_relay(&work->client, node, EXEC_TUNNEL_KIND, buf_bytes(&argument),
+                                   command->socket, ret_tunnel);
     }
     buf_done(&argument);
     return code;
@@ -269,6 +269,7 @@ static int exec_command(const struct cli_work *work, char *const *argv)
     const struct cli_fleet_command command = {.service = work->words.at[0],
                                               .argv = (const char *const *)argv,
                                               .user = fleet_options(work)->user,
+                                              .socket = -1,
                                               .has_terminal = !fleet_options(work)->no_tty &&
                                                               isatty(STDIN_FILENO) == 1 &&
                                                               isatty(STDOUT_FILENO) == 1};

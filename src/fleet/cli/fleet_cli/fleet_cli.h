@@ -278,6 +278,7 @@ struct cli_fleet_command {
     const char *const *argv; /* ends with NULL */
     const char *user;        /* NULL for that of the instance */
     bool has_terminal;
+    int socket; /* as for tunnel_client_relay; -1 gives the tunnel a local socket */
 };
 
 /* The steps of `flotilla exec`. */
