@@ -168,7 +168,7 @@ def an_unreachable_target_is_listed_and_leaves_a_known_gap() -> None:
         in_gap = current_time()
         check(int(as_superuser("SELECT count(*) FROM pg_ls_waldir()")) <= 6, "the log grows beyond its limit")
         problem = wait_until("the problem is listed", listed, LIMIT_S, 2)
-        check("unable to open repository at sftp:" in problem, problem)  # restic does not always pass on the message of ssh
+        check("Connection refused" in problem or "unable to start the sftp session" in problem, problem)  # restic does not always pass on the message of ssh
         site.operator.sh("nft delete table inet drill")
         await_archive(site)
         wait_until("the problem has ended", lambda: not listed(), LIMIT_S, 2)
