@@ -124,7 +124,7 @@ for _ in range(2):
 RESPOND_LATER = """
 import socket, sys
 listener = socket.create_server(("", int(sys.argv[1])))
-print("listening", flush=True)
+print(listener.getsockname()[1], flush=True)
 if sys.stdin.readline():
     listener.accept()[0].sendall(b"private\\n")
 """
@@ -398,10 +398,10 @@ def private_ports_stay_closed_while_the_firewall_is_flushed_and_nothing_can_rest
     ports = int(instances("web")[0]["address"].split(":")[1]), 9099
     container = first.run("pidof", "-s", "redis-server").strip()
     with nothing_leaves_in_clear_text():
-        with python_in_web(f"input()\n{RESPOND_LATER}", 39099) as late, table_stays_missing(first):
+        with python_in_web(f"input()\n{RESPOND_LATER}", 0) as late, table_stays_missing(first):
             print(file=late.stdin, flush=True)
-            equal(first_line(late), "listening")
-            equal([port for port in (*ports, 39099) if visitor_connects(first, port)], [])
+            late_port = int(first_line(late))
+            equal([port for port in (*ports, late_port) if visitor_connects(first, port)], [])
             first.run("nft", "add table ip other; add chain ip other in { type filter hook input priority 0; }; add rule ip other in "
                              f"ip saddr {VISITOR} ct mark set 0xff")
             socket.create_connection((first.public, 22), 30).close()
@@ -460,13 +460,13 @@ def services_of_root_and_of_the_nodes_user_call_through_the_tunnel() -> None:
 def a_new_port_of_a_service_of_root_is_closed_without_the_server_and_the_table() -> None:
     first, second, _ = site.machines
     join = f"echo 0 >/sys/fs/cgroup$(sed -n 's/^0:://p' /proc/{instances('as-root')[0]['pid']}/cgroup)/cgroup.procs"
-    command = first.command("sh", "-ec", f'{join}; exec python3 -c "$0" 39098', RESPOND_LATER)
+    command = first.command("sh", "-ec", f'{join}; exec python3 -c "$0" 0', RESPOND_LATER)
     with server_stays_dead(first), subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as program:
-        equal(first_line(program), "listening")
-        check(not visitor_connects(first, 39098), "the visitor has connected")
-        second.sh(f"timeout 60 bash -c ': </dev/tcp/{first.public}/39098'")
+        port = int(first_line(program))
+        check(not visitor_connects(first, port), "the visitor has connected")
+        second.sh(f"timeout 60 bash -c ': </dev/tcp/{first.public}/{port}'")
         kill_router_and_flush(first)
-        check(not visitor_connects(first, 39098), "the visitor has connected without the table")
+        check(not visitor_connects(first, port), "the visitor has connected without the table")
         with nothing_leaves_in_clear_text():
             first.sh(f"{join}; echo private >/dev/udp/{second.public}/53")
     site.wait_healthy()
