@@ -100,6 +100,7 @@ def measure_restore() -> None:
         part = 0
         while int(site.sql("SELECT pg_database_size('app')")) < GB * 1e9:
             site.sql(FILL.format(part=(part := part + 1)))
+        site.sql("VACUUM")  # Otherwise autovacuum would log every page later, and only the archive would have that log to replay.
         bare_s = time_bare_tools(site, "pg_basebackup -U postgres -Ft -D- -Xfetch -cfast --no-manifest", BARE_RESTORE)
         start_archive(site)
         time_of_data = json.loads(site.run("volume", "ls", "--json"))[0]["backup"]["archive"]["last"]

@@ -202,7 +202,7 @@ unpack_log() {
     { head -c $((at % segment_size)) /dev/zero; cat; } | while :; do
         file=$PGDATA/pg_wal/$(segment_name "$at")
         dd of="$file" bs=1048576 count=$((segment_size / 1048576)) iflag=fullblock status=none
-        size=$(wc -c <"$file")
+        size=$(stat -c %s "$file")
         head -c $((segment_size - size)) /dev/zero >>"$file"
         # pg_waldump reads the header of any file. A base backup begins in a new segment, so it does
         # not need the first one.

@@ -207,6 +207,8 @@ void offsite_remove_temp_dir(struct offsite_command_context *o);
 int offsite_create_private_file(const struct offsite_command_context *o, const char *path,
                                 struct bytes contents);
 
+/* Creates a pipe for bulk data. */
+int offsite_make_pipe(const struct offsite_command_context *o, int ends[2]);
 /* Returns the child's PID, or 0 after printing an error. */
 pid_t offsite_spawn_child(const struct offsite_command_context *o,
                           const struct offsite_child_process_spec *child);
@@ -350,6 +352,21 @@ int offsite_store_stream(struct offsite_command_context *o, const char *label, i
 /* Reads from the part's field "repository", if the caller has added that field. */
 int offsite_fetch_stream(struct offsite_command_context *o, const char *label, const json_t *part,
                          struct offsite_filter *filter, int to);
+
+/* The two halves of offsite_fetch_stream. restic spends half a second on its key before it writes
+ * anything, so a reader of many parts opens the next one early. An open stream must be either
+ * copied or discarded. */
+struct offsite_stream {
+    const json_t *part;
+    pid_t restic;
+    int fd;
+};
+
+int offsite_open_stream(const struct offsite_command_context *o, const json_t *part,
+                        struct offsite_stream *ret_stream);
+int offsite_copy_stream(struct offsite_command_context *o, const char *label,
+                        struct offsite_stream stream, struct offsite_filter *filter, int to);
+void offsite_discard_stream(struct offsite_stream stream);
 /* Reads every part in `parts`, and returns the number of those that fail. */
 size_t offsite_verify_parts(struct offsite_command_context *o, const char *kind, json_t *parts);
 /* Passes the contents of a part to the standard input of `consumer`. */

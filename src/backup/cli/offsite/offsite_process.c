@@ -8,6 +8,7 @@
 #include "list/list.h"
 #include "loop/loop.h"
 #include "mem/mem.h"
+#include "net/net.h"
 #include "process/descriptors.h"
 #include "process/program.h"
 #include "tunnel_client/tunnel_client.h"
@@ -29,6 +30,7 @@
 
 enum {
     COPY_BYTES = 256 * 1024,
+    PIPE_BYTES = 1024 * 1024,
     PRINTED_MAX = 4096,
     RELAY_CUT_OFF = 2 /* the exit code of a relay whose tunnel has ended before the command */
 };
@@ -151,6 +153,16 @@ int offsite_api_get_json(struct offsite_command_context *o, const char *target, 
 
 /* ---- child processes ------------------------------------------------------------------------- */
 
+int offsite_make_pipe(const struct offsite_command_context *o, int ends[2])
+{
+    if (pipe2(ends, O_CLOEXEC) != 0) {
+        return client_fail(o->client, CLIENT_FAILED, "cannot create a pipe: %s",
+                           strerrordesc_np(errno));
+    }
+    (void)fcntl(ends[0], F_SETPIPE_SZ, PIPE_BYTES); /* the default size is only slower */
+    return CLIENT_OK;
+}
+
 /* A command in a service. This process has its tunnel, and a child copies the streams. The child
  * does nothing else, because it may have been forked from a process with threads. */
 struct service_command {
@@ -189,6 +201,7 @@ static pid_t spawn_in_service(const struct offsite_command_context *o,
     (void)fflush(NULL);
     const pid_t pid = socketpair(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0, ends) == 0 ? fork() : -1;
     if (pid == 0) {
+        net_bound_unsent(ends[0], PIPE_BYTES); /* so that each request of the tunnel is full */
         run_relay(o->client, ends[0], child);
     }
     const struct cli_fleet_command request = {child->service, child->argv, NULL, false, ends[1]};

@@ -4,8 +4,7 @@
 #include "json_in/json_member.h"
 #include "manifest/manifest_database.h"
 
-#include <errno.h>
-#include <fcntl.h>
+#include <limits.h>
 #include <unistd.h>
 
 /* Drops the beginning of a piece, which the previous piece already has. */
@@ -50,15 +49,32 @@ static bool copy_without_overlap(struct offsite_filter *filter, int from, int to
     return ok;
 }
 
+/* Writes the streams in order. The next one is opened while the current one is copied. */
 static int write_streams(struct offsite_command_context *o, const char *label,
                          const json_t *streams, int to)
 {
     struct offsite_command_context archive = *o;
+    struct offsite_stream next = {0};
+    const size_t count = json_array_size(streams);
     archive.is_archive = true;
-    JSON_IN_FOREACH (stream, streams) {
+    if (count > 0) {
+        CLIENT_TRY(offsite_open_stream(&archive, json_array_get(streams, 0), &next));
+    }
+    for (size_t i = 1; i <= count; i++) {
+        const struct offsite_stream current = next;
         struct overlap_filter overlap = {
-            {copy_without_overlap}, o, label, client_number(stream, "skip")};
-        CLIENT_TRY(offsite_fetch_stream(&archive, label, stream, &overlap.filter, to));
+            {copy_without_overlap}, o, label, client_number(current.part, "skip")};
+        if (i < count &&
+            offsite_open_stream(&archive, json_array_get(streams, i), &next) != CLIENT_OK) {
+            offsite_discard_stream(current);
+            return CLIENT_FAILED;
+        }
+        if (offsite_copy_stream(&archive, label, current, &overlap.filter, to) != CLIENT_OK) {
+            if (i < count) {
+                offsite_discard_stream(next);
+            }
+            return CLIENT_FAILED;
+        }
     }
     return CLIENT_OK;
 }
@@ -86,20 +102,12 @@ static struct offsite_child_process_spec operation_spec(struct offsite_command_c
         OFFSITE_NO_STAGES);
 }
 
-static int make_pipe(const struct offsite_command_context *o, int ends[2])
-{
-    return pipe2(ends, O_CLOEXEC) == 0
-               ? CLIENT_OK
-               : client_fail(o->client, CLIENT_FAILED, "cannot create a pipe: %s",
-                             strerrordesc_np(errno));
-}
-
 static int pipe_to_operation(struct offsite_command_context *o, const struct offsite_loader *loader,
                              const char *label, const json_t *streams, const char *operation)
 {
     struct offsite_child_process_spec consumer = operation_spec(o, loader, operation);
     int ends[2];
-    CLIENT_TRY(make_pipe(o, ends));
+    CLIENT_TRY(offsite_make_pipe(o, ends));
     consumer.input = ends[0];
     consumer.activity = offsite_sprintf(o, "recovering %s", label);
     const pid_t pid = offsite_spawn_child(o, &consumer);
@@ -117,7 +125,7 @@ static int load_replayed_data(struct offsite_command_context *o,
     struct offsite_child_process_spec restore = offsite_service_command_spec(
         o, loader->name, client_text(backup, "restore"), OFFSITE_INNER_STAGES);
     int ends[2];
-    CLIENT_TRY(make_pipe(o, ends));
+    CLIENT_TRY(offsite_make_pipe(o, ends));
     dump.output = ends[1];
     restore.input = ends[0];
     restore.activity = offsite_sprintf(o, "loading the recovered data of %s", label);

@@ -21,14 +21,6 @@ static int fail_restic(const struct offsite_command_context *o, const char *acti
                        o->is_confined ? "; only an administrator's command shows the cause" : "");
 }
 
-static int make_pipe(const struct offsite_command_context *o, int ends[2])
-{
-    return pipe2(ends, O_CLOEXEC) == 0
-               ? CLIENT_OK
-               : client_fail(o->client, CLIENT_FAILED, "cannot create a pipe: %s",
-                             strerrordesc_np(errno));
-}
-
 /* Starts a child whose standard output is kept in memory. */
 static pid_t spawn_capturing_output(const struct offsite_command_context *o,
                                     struct offsite_child_process_spec *child)
@@ -323,7 +315,7 @@ int offsite_store_stream(struct offsite_command_context *o, const char *label, i
     const char *id = NULL;
     uint64_t bytes = 0;
     int ends[2];
-    CLIENT_TRY(make_pipe(o, ends));
+    CLIENT_TRY(offsite_make_pipe(o, ends));
     (void)json_object_set_new(part, "time", json_string(offsite_format_current_time(o)));
     restic.input = ends[0];
     const pid_t pid = spawn_capturing_output(o, &restic);
@@ -341,8 +333,8 @@ int offsite_store_stream(struct offsite_command_context *o, const char *label, i
     return CLIENT_OK;
 }
 
-int offsite_fetch_stream(struct offsite_command_context *o, const char *label, const json_t *part,
-                         struct offsite_filter *filter, int to)
+int offsite_open_stream(const struct offsite_command_context *o, const json_t *part,
+                        struct offsite_stream *ret_stream)
 {
     struct offsite_command_context source = *o;
     json_t *repository = json_object_get(part, "repository");
@@ -350,23 +342,42 @@ int offsite_fetch_stream(struct offsite_command_context *o, const char *label, c
     struct offsite_child_process_spec restic = offsite_restic_child_spec(
         &source, OFFSITE_ARGS("dump", "--quiet", "--no-lock", "--", client_text(part, "snapshot"),
                               OFFSITE_PART_PATH));
-    uint64_t bytes = 0;
     int ends[2];
-    CLIENT_TRY(make_pipe(o, ends));
+    CLIENT_TRY(offsite_make_pipe(o, ends));
     restic.output = ends[1];
-    const pid_t pid = offsite_spawn_child(o, &restic);
+    *ret_stream = (struct offsite_stream){part, offsite_spawn_child(o, &restic), ends[0]};
     (void)close(ends[1]);
+    return CLIENT_OK;
+}
+
+int offsite_copy_stream(struct offsite_command_context *o, const char *label,
+                        struct offsite_stream stream, struct offsite_filter *filter, int to)
+{
+    const uint64_t expected = client_number(stream.part, "bytes");
+    uint64_t bytes = 0;
     const bool is_copied = filter != NULL
-                               ? filter->copy(filter, ends[0], to, &bytes)
-                               : offsite_copy_fd_with_progress(o, label, ends[0], to, &bytes);
-    (void)close(ends[0]);
-    if (offsite_wait_for_child(pid) != CLIENT_OK || !is_copied ||
-        bytes != client_number(part, "bytes")) {
+                               ? filter->copy(filter, stream.fd, to, &bytes)
+                               : offsite_copy_fd_with_progress(o, label, stream.fd, to, &bytes);
+    (void)close(stream.fd);
+    if (offsite_wait_for_child(stream.restic) != CLIENT_OK || !is_copied || bytes != expected) {
         return client_fail(o->client, CLIENT_FAILED, "%s: only %llu of %llu bytes were read", label,
-                           (unsigned long long)bytes,
-                           (unsigned long long)client_number(part, "bytes"));
+                           (unsigned long long)bytes, (unsigned long long)expected);
     }
     return CLIENT_OK;
+}
+
+void offsite_discard_stream(struct offsite_stream stream)
+{
+    (void)close(stream.fd); /* restic ends at its first write */
+    (void)offsite_wait_for_child(stream.restic);
+}
+
+int offsite_fetch_stream(struct offsite_command_context *o, const char *label, const json_t *part,
+                         struct offsite_filter *filter, int to)
+{
+    struct offsite_stream stream;
+    CLIENT_TRY(offsite_open_stream(o, part, &stream));
+    return offsite_copy_stream(o, label, stream, filter, to);
 }
 
 size_t offsite_verify_parts(struct offsite_command_context *o, const char *kind, json_t *parts)
@@ -395,7 +406,7 @@ int offsite_pipe_part_to_command(struct offsite_command_context *o, const char *
                                  const json_t *part, struct offsite_child_process_spec consumer)
 {
     int ends[2];
-    CLIENT_TRY(make_pipe(o, ends));
+    CLIENT_TRY(offsite_make_pipe(o, ends));
     consumer.input = ends[0];
     const pid_t pid = offsite_spawn_child(o, &consumer);
     (void)close(ends[0]);

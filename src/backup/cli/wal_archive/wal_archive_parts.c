@@ -133,12 +133,12 @@ static const char *describe_neighbor(struct offsite_command_context *o, const ch
                        : "";
 }
 
-/* Returns the volume's row once the archive has passed `time_ms`, or cannot do so soon. */
+/* Returns the volume's row once the archive has reached `time_ms`, or cannot do so soon. */
 static const json_t *await_archive(struct offsite_command_context *o, const json_t *volume,
                                    clk_ms time_ms)
 {
     const clk_ns deadline = loop_clock() + CATCH_UP_WAIT;
-    for (bool is_first = true; cli_fleet_time_field(record_of(volume), "last") <= time_ms &&
+    for (bool is_first = true; cli_fleet_time_field(record_of(volume), "last") < time_ms &&
                                time_ms != WAL_CHAIN_LATEST && loop_clock() < deadline;
          is_first = false) {
         cli_pause_ms(CATCH_UP_POLL_MS);

@@ -5,6 +5,7 @@
 #include "lanes/lanes.h"
 #include "loop/tcp.h"
 #include "mem/mem.h"
+#include "net/net.h"
 #include "node/node_ext.h"
 
 #include <fcntl.h>
@@ -233,6 +234,8 @@ static enum err open_tunnel(struct tunnel_controller *tunnels, raft_node_id via,
     list_push_back(&tunnels->open, &tunnel->link);
     tunnels->count++;
     (void)fcntl(fd, F_SETFL, O_NONBLOCK);
+    /* The client sends a piece once the socket has taken the previous one. */
+    net_bound_unsent(fd, 2 * TUNNEL_PIECE_MAX);
     tcp_open_unix(&tunnel->conn, tunnels->controller.loop, fd);
     tcp_recv_start(&tunnel->conn, on_socket_data);
     loop_timer_after(tunnels->controller.loop, &tunnel->timer, TUNNEL_SILENCE, on_client_timeout);

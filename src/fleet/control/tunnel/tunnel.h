@@ -7,8 +7,7 @@
  * socket. Everything except tunnels_start and tunnels_stop runs on the controller thread.
  *
  * Invariants:
- *   1. A tunnel buffers about TUNNEL_PIECE_MAX bytes in each direction, so a slow reader slows the
- *      writer down.
+ *   1. A tunnel buffers a few pieces in each direction, so a slow reader slows the writer down.
  *   2. Bytes arrive in order and once. The client sees a successful end only after the socket's end
  *      of file, and an error in every other case.
  *   3. The socket is closed when the client disconnects or has been silent for TUNNEL_SILENCE.

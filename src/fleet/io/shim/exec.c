@@ -24,7 +24,8 @@
 enum {
     EXIT_INTERRUPTED = 1,
     EXIT_NOT_STARTED = 127,
-    EXIT_SIGNAL_BASE = 128
+    EXIT_SIGNAL_BASE = 128,
+    INPUT_PIPE_BYTES = 1024 * 1024
 };
 
 /* ---- frames ---------------------------------------------------------------------------------- */
@@ -168,6 +169,9 @@ static bool create_terminal_or_pipes(struct exec_session *s, const struct instan
         int ends[2];
         if (pipe2(ends, O_CLOEXEC) != 0) {
             return false;
+        }
+        if (i == SESSION_STDIN) {
+            (void)fcntl(ends[0], F_SETPIPE_SZ, INPUT_PIPE_BYTES); /* restores stream through it */
         }
         s->fds[i] = ends[i == SESSION_STDIN ? 1 : 0];
         child_fds[i] = ends[i == SESSION_STDIN ? 0 : 1];
