@@ -109,6 +109,8 @@ export const status = {
   'with its references replaced, the variable {0} exceeds the limit of {1} bytes, or that of all variables: pass large secrets in "files"':
     '替换引用后，变量 {0} 超过 {1} 字节的上限，或超过全部变量的上限：请用 files 传递较大的密钥',
   'waiting for the node\'s firewall and tunnel: {0:text}': '正在等待节点的防火墙和隧道：{0}',
+  'cannot enforce "container.internal" with a router from an older version: run flotilla upgrade as root':
+    'router 进程版本过旧，无法实施“container.internal”：请以 root 运行 flotilla upgrade',
   'containers need a node with an IPv4 address: set --advertise': '容器要求节点有 IPv4 地址：请设置 --advertise',
   'the image and the service file exceed the limit of {0} ports: remove some': '镜像和服务文件中的端口超过 {0} 个的上限：请精简',
   'the image and the service file name more than {0} ports, which requires feature version 4: upgrade all nodes, then see flotilla members level':

@@ -307,6 +307,7 @@ OWN_KEYS: list[Mapping[str, object]] = [
     {**PROCESS, "listen": "none", "volumes": "own", "backup": {"scratch": True}},
     {**PROCESS, "job": {"schedule": "0 0 * * *", "timezone": "UTC", "count": 1, "each_node": True, "parallel": 1, "retries": 1, "timeout": "1m"}},
     {"dir": ".", "static": {"spa": True, "base": "/docs", "immutable": "/assets"}},
+    {**CONTAINER, "isolated": True, "container": {"internal": True}},
     {"build": {"context": ".", "file": "Dockerfile", "target": "a", "args": {"A": "b"}}},
     {**CONTAINER, "image_blobs": ["0" * 64, "1" * 64], "image_digest": "0" * 64, "image_capabilities": True, "pull": "never", "expose": "81", "dir": ".",
      "health": {"worker_after": "1s"}, "files": {"A": "secret:own"},

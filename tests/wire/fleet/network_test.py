@@ -10,6 +10,7 @@ import os
 import pathlib
 import pwd
 import re
+import select
 import shutil
 import signal
 import socket
@@ -555,6 +556,129 @@ def a_container_reaches_the_outside_and_only_the_listeners_that_it_needs():
     nothing_is_left()
 
 
+INTERNAL: dict[str, Any] = {"project": "shop", "isolated": True, "container": {"internal": True}}
+
+
+def count_packets(machine: machines.Machine, table: str) -> int:
+    return sum(map(int, re.findall(r"counter packets (\d+)", machine.on("nft", "list", "table", "inet", table))))
+
+
+def check_internal_dns(inside: Shell, other: Shell) -> None:
+    """No query of `inside` may reach the node's resolver, over UDP or TCP, even if the query is invalid."""
+    machine = inside.machine
+    machine.on("nft", "add table inet seen; add chain inet seen out { type filter hook output priority 0; };"
+               "add rule inet seen out ip daddr 127.0.0.53 counter")
+    resolver = machine.spawn(sys.executable, "-c", NAME_SERVER)
+    inside.run(r"""perl -e 'socket S, 2, 2, 0; send S, "invalid", 0, pack "SnC4x8", 2, 53, 10, 213, 0, 1'""")
+    inside.expect("nslookup -type=a www.example.com", "SERVFAIL")
+    query = r'pack "n/a", pack("n6", 1, 256, 1) . "\7example\0\0\1\0\1"'
+    inside.expect(f"""perl -e 'socket S, 2, 1, 0; connect S, pack "SnC4x8", 2, 53, 127, 0, 0, 11; send S, ({query}), 0;
+        recv S, $_, 99, 0; print "rcode=", 15 & unpack "x5C"'""", "rcode=2")
+    check(count_packets(machine, "seen") == 0, "a query was forwarded")
+    other.expect("nslookup -type=a www.example.com", "192.0.2.7")
+    resolver.kill()
+    resolver.wait()
+    machine.on("nft", "delete table inet seen")
+
+
+def check_internal_without_table(inside: Shell, probe: str) -> None:
+    machine = inside.machine
+    machine.stop()
+    machine.start("--id", machine.number, "--peers", cluster.peers, "--firewall", "service-ports")
+    wait_until("the backstop exists", lambda: "10.213.0.0/16" in machine.on("ip", "xfrm", "policy"), 60, 0.1)
+    router, = routers(machine.home)
+    os.kill(router, signal.SIGSTOP)
+    try:
+        machine.on("nft", "flush", "ruleset")
+        inside.run(probe)
+        check(not re.search(r"flv\w+@", machine.on("ip", "-6", "address")), "a container can reach the node over IPv6")
+    finally:
+        os.kill(router, signal.SIGCONT)
+    inside.expect("timeout 2 wget -qO- http://far/", "shop/far")
+    machine.stop()
+    machine.restart()
+
+
+def an_internal_container_has_traffic_only_with_its_project() -> None:
+    for change, fault in ({"isolated": False}, "needs an isolated project"), ({"sidecar_of": "far"}, "no network of its own"):
+        file = {"name": "wrong", "image": image.reference, "image_blobs": image.blobs, **INTERNAL, **change}
+        text, _, status = cluster.all[0].api("POST", "deploy", "-d", json.dumps(file))
+        check(status == "400" and fault in text, text)
+    datagram = f"""perl -e 'socket S, 2, 2, 0; send S, "?", 0, pack "SnC4x8", 2, 5302, {OUTSIDE.replace(".", ", ")}'"""
+    with socket.create_server((OUTSIDE, 0)) as server, socket.socket(type=socket.SOCK_DGRAM) as receiver:
+        receiver.bind((OUTSIDE, 5302))
+        connect = f"timeout 1 nc {OUTSIDE} {server.getsockname()[1]} </dev/null"
+        deploy("far", 3, run=f'{datagram}; {connect}; echo shop/far >/tmp/index.html; exec httpd -f -p "$PORT" -h /tmp',
+               port=80, route=["far.example/*"], release=datagram, **INTERNAL)
+        deploy_page("shop", "near", 2, True, isolated=True, protocol="http")
+        deploy_page("shop", "plain", 1, isolated=True)
+        inside = Shell("inside", 2, needs=["near", "registry:consul"], edition=2, project="shop", container={"internal": True})
+        other = Shell("other", 2, project="shop", isolated=True)
+        address = ready("far")[0]["address"]
+        deploy("helper", run=f"{datagram}; exec sleep 986", listen="none", sidecar_of="far", project="shop", isolated=True)
+        inside.expect(f"wget -qO- http://far/ http://{address}/ http://near/ $NEAR_URL/ http://$NEAR_HOST:$NEAR_PORT/ http://plain/",
+                      "shop/far\n" * 2 + "shop/near\n" * 3 + "shop/plain")
+        other.expect("wget -qO- http://far/", "shop/far")
+        wait_until("the route works", lambda: "shop/far" in machines.run("curl", "-sH", "Host: far.example", "10.0.0.3:8080", expected=None), 30)
+        check("shop/far" not in machines.run("curl", "-sm5", address, expected=None), "an outside host reaches the container")
+        for target in "10.0.0.1 8300", "10.0.0.2 8300", "10.0.0.3 8080":
+            check(other.run(f"timeout 5 nc {target} -e true; echo $?") == "0", f"{target} is closed")
+            check("Connection refused" in inside.run(f"timeout 5 nc {target} -e true"), f"{target} is reachable")
+        check(["1 packets received" in shell.run(f"ping -c1 -W1 {OUTSIDE}") for shell in (inside, other)] == [False, True], "ping")
+        inside.run(f"{datagram}; {connect}")
+        check_internal_dns(inside, other)
+        check_internal_without_table(inside, datagram)
+        ready("helper")
+        check(select.select([server, receiver], [], [], 0)[0] == [], "an internal container has reached the outside")
+        other.run(f"{datagram}; {connect}")
+        wait_until("an ordinary container reaches the outside", lambda: len(select.select([server, receiver], [], [], 0)[0]) == 2)
+
+    deploy_page("blog", "posts", 1, True)
+    stranger = Shell("stranger", 1, project="blog")
+    stranger.expect("wget -qO- http://posts/", "blog/posts")
+    stranger.expect(f"wget -qO- http://{address}/", "Connection refused")
+    inside.expect(f"wget -qO- http://{ready('posts')[0]['address']}/", "Connection refused")
+    inside.expect("wget -qO- http://$CONSUL_ADDR/v1/catalog/services", '"far"')
+    remove("helper", "far", "near", "plain", "inside", "other", "posts", "stranger")
+    nothing_is_left()
+
+
+def an_internal_container_waits_for_a_router_that_can_filter_it() -> str | None:
+    old = released.program(released.FIFTH)
+    if old is None:
+        return released.why_missing()
+    with Fleet(old, size=1) as fleet:
+        node, = fleet.nodes
+        node.kill()
+        fleet.root.chmod(0o755)
+        machines.run("chown", "-R", f"{OWNER}:{OWNER}", fleet.root)
+        node.start()
+        fleet.wait_caught_up(node)
+        file = {**images.upload(node, image), "run": REDIS}
+        fleet.deploy("first", **file, project="blog")
+        fleet.wait_ready("first", 1)
+        previous, node.process, node.program = node.process, None, machines.PROGRAM
+        node.start(WITHOUT_ROOT, take_over="true")
+        check(previous.wait(60) == 0, node.log()[-2000:])
+        wait_until("the node has reported its version", lambda: node.status() and node.status()["level"]["known"] > 5, 60)
+        path = fleet.root / "second.yaml"
+        path.write_text(json.dumps({"name": "second", "image": image.reference, **INTERNAL}))
+        output = machines.run(machines.PROGRAM, "deploy", path, "--addr", f"127.0.0.1:{node.http}", expected=None)
+        check('"container.internal": this requires a higher feature version' in output, output)
+        machines.run(machines.PROGRAM, "members", "level", "--raise", "--addr", f"127.0.0.1:{node.http}")
+        wait_until("the feature version has risen", lambda: node.status()["level"]["level"] > 5, 60)
+        fleet.deploy("second", **file, **INTERNAL)
+        fleet.wait("second", "it shows the cause", lambda service: "cannot enforce" in json.dumps(service))
+        check("filtered_containers" in machines.run("nft", "list", "ruleset"), "the older router no longer separates the projects")
+        node.kill()
+        node.start()
+        fleet.wait_ready("second", 1)
+        check("internal_containers" in machines.run("nft", "list", "ruleset"), "the router was not replaced")
+        fleet.remove("first", "second")
+        wait_until("the router has exited", lambda: not routers(fleet.root), 60)
+    return None
+
+
 def jobs_gates_and_release_commands_reach_services():
     deploy("notes", 1, run=REDIS)
     deploy("page", 1, False, run='exec busybox httpd -f -p "$HOST:$PORT" -h /etc')
@@ -742,6 +866,7 @@ CASES = [containers_reach_services_by_name_on_any_node, all_ports_are_open_withi
          instances_are_reachable_while_they_start_and_without_their_server,
          a_published_port_shows_the_client_and_a_release_waits_for_the_rules,
          a_container_reaches_the_outside_and_only_the_listeners_that_it_needs,
+         an_internal_container_has_traffic_only_with_its_project, an_internal_container_waits_for_a_router_that_can_filter_it,
          jobs_gates_and_release_commands_reach_services, connections_and_names_outlast_the_server_and_kills_leave_nothing,
          a_process_keeps_its_address_for_a_service_that_moves, a_node_without_a_router_names_the_cause_and_recovers,
          nodes_on_one_machine_share_it, the_released_spawner_still_starts_services_that_need_others,

@@ -117,6 +117,7 @@ static const struct key_help {
     KEY("container.hostname", "an instance ID", "The container's [host name](../guides/containers.md#host-name)"),
     KEY("container.volumes", "", "Paths that get an [anonymous volume](../guides/volumes.md#anonymous-volumes), like the image's `VOLUME`s"),
     KEY("container.hosts", "", "Entries for `/etc/hosts`: `NAME:ADDRESS`, or `NAME:host-gateway` for the node"),
+    KEY("container.internal", "`false`", "[Block traffic](../guides/networking.md#internal-containers) to and from hosts outside the project, including the internet"),
     KEY("container.mounts", "", "Read-only mounts of files or directories in `dir`, as `PATH:/TARGET`"),
     KEY("container.permissions", "", "[Owners and modes](../guides/containers.md#owners-and-modes) of mounted files and secrets, as `/PATH:uid=999,gid=999,mode=0400`"),
     KEY("container.keep_permissions", "`false`", "Give the files of `container.mounts` the owners and modes that they have on your machine"),

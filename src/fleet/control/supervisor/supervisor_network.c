@@ -427,6 +427,7 @@ bool supervised_network_prepare(struct supervised_instance *it, size_t listed)
     struct err_note note = {{0}};
     if (it->awaited_plan == 0) {
         it->memo.has_own_call_ports = node_level(it->supervisor->controller.node) >= LEVEL_FIFTH;
+        it->memo.is_internal = it->manifest.container.internal;
         network->has_nft = router_has_nft();
     }
     const bool is_guarded = perimeter_is_required(network->perimeter);
@@ -453,6 +454,11 @@ bool supervised_network_prepare(struct supervised_instance *it, size_t listed)
     } else if (err == ERR_OK && is_guarded && failure[0] != '\0') {
         err = err_note_set(&note, ERR_INCOMPLETE, "waiting for the node's firewall and tunnel: %s",
                            failure);
+    } else if (err == ERR_OK && it->memo.is_internal && !network->has_failed &&
+               !network->filters_internal) {
+        err = err_note_set(&note, ERR_INCOMPLETE,
+                           "cannot enforce \"container.internal\" with a router from an older "
+                           "version: run flotilla upgrade as root");
     }
     if (err == ERR_OK && !(is_container && network->has_failed)) {
         return true;

@@ -92,14 +92,16 @@ struct supervisor_network {
     struct buf planned_ports; /* the value of ROUTER_PORTS_LABEL for `plan` */
     struct buf settled_ports; /* the same for the plan that `settled` counts */
 
-    int router;       /* connection to the router; -1 if none */
-    bool is_sending;  /* true until the router has replied to `plan` */
-    size_t sent;      /* bytes of `plan` sent; SIZE_MAX after the last part */
-    clk_ns sent_at;   /* when sending began */
-    uint32_t losses;  /* consecutive connections that ended without a reply */
-    bool must_repeat; /* true if the router has a warning for its next reply */
-    bool has_failed;  /* true if containers cannot be connected */
+    int router;            /* connection to the router; -1 if none */
+    bool is_sending;       /* true until the router has replied to `plan` */
+    size_t sent;           /* bytes of `plan` sent; SIZE_MAX after the last part */
+    clk_ns sent_at;        /* when sending began */
+    uint32_t losses;       /* consecutive connections that ended without a reply */
+    bool must_repeat;      /* true if the router has a warning for its next reply */
+    bool has_failed;       /* true if containers cannot be connected */
+    bool filters_internal; /* true if the settled plan has the entries of internal containers */
     struct err_note warning;
+    bool rejects_internal; /* true if the router has rejected the entries of internal containers */
     bool has_older_router; /* true if the router has rejected the entries of feature level 5 */
     bool is_reduced;       /* true if those of feature level 4 have been removed from `plan` too */
     /* why the router rejected the complete plan; empty once it has accepted a complete plan */

@@ -62,7 +62,11 @@ static void plan_container_loopback_access(struct network_plan_builder *p,
     /* An imported Compose project may send spans to an address that has no sender key. */
     const bool is_isolated = it->lifecycle.manifest != NULL && it->manifest.isolated;
     const bool identifies = listener != &deps->gateway && (listener != &deps->otlp || is_isolated);
+    const struct supervised_instance *primary = supervised_primary(it);
     planner_add_frontend(&p->planner, slot, target, identifies);
+    if ((primary != NULL ? primary : it)->memo.is_internal) {
+        planner_add_internal_listener(&p->planner, slot, target);
+    }
 }
 
 static void plan_needs(struct network_plan_builder *p, const struct supervised_instance *it,
@@ -135,12 +139,18 @@ static bool can_filter_processes(const struct supervisor *s)
 static void plan_caller(struct network_plan_builder *p, const struct supervised_instance *it,
                         uint16_t slot)
 {
-    if (it->lifecycle.manifest == NULL) {
+    const bool has_release = it->lifecycle.manifest != NULL;
+    if (!has_release && !it->memo.is_internal) {
         return;
     }
-    const bool has_user = p->planner.is_fifth_level && !manifest_is_container(&it->manifest) &&
+    const bool has_user = p->planner.is_fifth_level && has_release &&
+                          !manifest_is_container(&it->manifest) &&
                           can_filter_processes(p->supervisor);
-    const struct planner_release release = network_plan_release_of(&it->manifest);
+    const struct planner_release release =
+        has_release ? network_plan_release_of(&it->manifest)
+                    : (struct planner_release){.project = bytes_of_str(it->memo.isolated_project),
+                                               .is_isolated = true,
+                                               .is_internal = true};
     planner_add_caller(&p->planner, &release, has_user ? user_of_process(it) : 0,
                        p->planner.is_fifth_level ? slot : 0);
 }

@@ -24,9 +24,15 @@ uint32_t supervisor_ipv4_of(const struct net_addr *addr)
 
 struct planner_release network_plan_release_of(const struct manifest *m)
 {
-    return (struct planner_release){
-        m->name,    m->short_name,    m->project, m->isolated,
-        m->aliases, m->project_names, m->needs,   m->isolated && manifest_is_second_edition(m)};
+    return (struct planner_release){.name = m->name,
+                                    .short_name = m->short_name,
+                                    .project = m->project,
+                                    .is_isolated = m->isolated,
+                                    .aliases = m->aliases,
+                                    .project_names = m->project_names,
+                                    .needs = m->needs,
+                                    .is_private = m->isolated && manifest_is_second_edition(m),
+                                    .is_internal = m->container.internal};
 }
 
 struct planner_ports network_plan_parse_ports(struct network_plan_builder *p, struct bytes text,
@@ -438,6 +444,7 @@ static enum err build_network_plan_in_txn(void *context, struct table_txn *txn)
     TRY(level_read_active(txn, &level));
     p->txn = txn;
     p->planner.is_fifth_level = level >= LEVEL_FIFTH && !network->has_older_router;
+    p->planner.omits_internal = network->rejects_internal;
     network->has_unknown_address = false;
     TRY(supervisor_scan_listeners_at_start(s, txn));
     TRY(start_planner(p, level));

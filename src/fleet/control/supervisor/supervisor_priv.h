@@ -95,6 +95,7 @@ struct instance_saved_state {
      * callers shared one port, and $NAME_URL led to the gateway's listener. */
     bool has_own_call_ports;
     char isolated_project[MANIFEST_NAME_MAX + 1]; /* "" if the release is not isolated */
+    bool is_internal; /* `container.internal`, which must also hold once the release is deleted */
 };
 
 /* The identifying fields of an instance's current or desired entry in the service registry. */

@@ -102,8 +102,8 @@ static void disconnect_router(struct supervisor_network *network)
     network->router = -1;
     network->router_pid = 0;
     network->is_router_outdated = false;
-    network->is_stale = network->is_stale || network->has_older_router;
-    network->has_older_router = false;
+    network->is_stale = network->is_stale || network->has_older_router || network->rejects_internal;
+    network->has_older_router = network->rejects_internal = false;
 }
 
 const char *supervisor_plan_failure(const struct supervisor *s)
@@ -121,6 +121,7 @@ static void record_plan_outcome(struct supervisor_network *network, bool has_fai
     struct supervisor *s = network->supervisor;
     network->is_sending = false;
     network->has_failed = has_failed;
+    network->filters_internal = netplan_has_kind(buf_bytes(&network->plan), NETPLAN_INTERNAL);
     network->settled = network->planned;
     if (!bytes_eq(buf_bytes(&network->settled_ports), buf_bytes(&network->planned_ports))) {
         buf_clear(&network->settled_ports);
@@ -283,6 +284,11 @@ static bool handle_rejection(struct supervisor_network *network)
 {
     const bool has_fifth_level = netplan_has_kind(buf_bytes(&network->plan), NETPLAN_PORT_RANGE);
     if ((!has_fifth_level || needs_current_router(network)) && replace_outdated_router(network)) {
+        return true;
+    }
+    if (netplan_has_kind(buf_bytes(&network->plan), NETPLAN_INTERNAL)) {
+        network->rejects_internal = network->is_stale = network->must_repeat = true;
+        network->is_sending = false;
         return true;
     }
     if (!network->is_router_outdated) {

@@ -7,8 +7,8 @@
  * Memo format: version u8 = 1 | the fields of struct instance_saved_state as varints, with the
  * first 8 ports, the host as a blob, has_own_user, may_be_worker and mapped_count as varints, for
  * each mapped port {number u16 | outer u16 | is_udp u8}, the number of further ports and those
- * ports as varints, the stop order as a blob, has_own_call_ports u8, and isolated_project as a
- * blob. More fields may follow. */
+ * ports as varints, the stop order as a blob, has_own_call_ports u8, isolated_project as a
+ * blob, and is_internal u8. More fields may follow. */
 #include "load_report/load_report_usage.h"
 #include "log/log.h"
 #include "mem/mem.h"
@@ -56,11 +56,12 @@ static void encode_instance_saved_state(const struct instance_saved_state *memo,
     for (size_t i = MEMO_FIRST_PORTS; i < MANIFEST_PORTS_MAX; i++) {
         write_varint(&w, memo->ports[i]);
     }
-    const size_t after = sizeof(uint8_t) + sizeof(memo->isolated_project);
+    const size_t after = 2 * sizeof(uint8_t) + sizeof(memo->isolated_project);
     const bool fits = to->len + stop_order.len + sizeof(uint16_t) + after <= to->max;
     write_blob(&w, fits ? stop_order : bytes_of(NULL, 0));
     write_u8(&w, memo->has_own_call_ports);
     write_blob(&w, bytes_of_str(memo->isolated_project));
+    write_u8(&w, memo->is_internal);
     CHECK(w.err == ERR_OK);
 }
 
@@ -106,6 +107,7 @@ static struct instance_saved_state decode_instance_saved_state(struct bytes kept
     if (reader_left(&r) > 0) {
         bytes_copy((uint8_t *)memo.isolated_project, read_blob(&r, MANIFEST_NAME_MAX));
     }
+    memo.is_internal = reader_left(&r) > 0 && read_u8(&r) != 0;
     return version == MEMO_VERSION && reader_ok(&r) ? memo : (struct instance_saved_state){0};
 }
 

@@ -321,6 +321,7 @@ struct manifest_container {
     bool healthcheck;          /* false to ignore the image's HEALTHCHECK */
     bool port_variables;       /* false if Flotilla does not set $PORT and $HOST */
     bool stdin_open;           /* true if reading the standard input waits and never ends */
+    bool internal;             /* true if the container has no traffic with outside hosts */
 };
 
 /* Settings of a static site, which Flotilla's own file server serves. */

@@ -394,6 +394,7 @@ static const struct shape_field CONTAINER_FIELDS[] = {
     {FOURTH(_container, secrets, 42, TEXTS), .items = MANIFEST_ITEMS_MAX, .most = PATH_BYTES_MAX,
      .fault = manifest_validate_secret_mount},
     {FOURTH(_container, no_new_privileges, 43, CHOICE), .names = PRIVILEGE_NAMES},
+    {FIELD(_container, internal, 50, FLAG), .level = LEVEL_SIXTH},
 };
 static const struct shape CONTAINER = SHAPE_OF(CONTAINER_FIELDS);
 

@@ -176,6 +176,11 @@ enum err api_admission_resolve(struct api_admission *self, struct table_txn *txn
     const struct manifest *m = &self->manifest;
     TRY(project_scope_find_warning(txn, m, &self->warning));
     TRY(check_port_count(m, note));
+    if (m->container.internal && !m->isolated) {
+        return err_note_set(note, ERR_BAD_INPUT,
+                            "\"container.internal\" needs an isolated project: set \"project\" and "
+                            "\"isolated: true\"");
+    }
     if (m->expand_env && manifest_env_has_filter(m) &&
         node_level(self->request->frontend->web->node) < LEVEL_SIXTH) {
         return err_note_set(note, ERR_BAD_INPUT,

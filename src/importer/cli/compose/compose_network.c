@@ -115,20 +115,20 @@ static void report_port_collision(struct compose_service *service, unsigned port
 }
 
 /* True if Docker gives the service no route to the outside, and so publishes none of its ports. */
-static bool is_isolated(const struct compose_service *service)
+static bool is_internal(const struct compose_service *service)
 {
     const json_t *whole = service->project->whole;
     const json_t *own = json_object_get(json_object_get(whole, "services"), service->original);
     json_t *networks = json_object_get(own, "networks");
     const char *name;
     const json_t *unused;
-    bool is_internal = json_object_size(networks) > 0;
+    bool are_all_internal = json_object_size(networks) > 0;
     json_object_foreach(networks, name, unused)
     {
         const json_t *network = json_object_get(json_object_get(whole, "networks"), name);
-        is_internal &= json_is_true(json_object_get(network, "internal"));
+        are_all_internal &= json_is_true(json_object_get(network, "internal"));
     }
-    return is_internal;
+    return are_all_internal;
 }
 
 static void translate_port(struct compose_service *service, json_t *entry)
@@ -158,7 +158,7 @@ static void translate_port(struct compose_service *service, json_t *entry)
         compose_add_report_message(
             service, COMPOSE_NOTE,
             "ports: a port without a fixed host port is reachable only in the cluster");
-    } else if (is_isolated(service)) {
+    } else if (is_internal(service)) {
         compose_add_report_message(
             service, COMPOSE_NOTE,
             "ports: as under Docker, a service on internal networks publishes no ports");
@@ -420,11 +420,12 @@ void compose_translate_aliases(struct compose_service *service)
                                    hostname);
     }
     compose_set_output(service, "container.hostname", hostname);
-    if (is_isolated(service)) {
+    if (is_internal(service)) {
+        compose_set_output(service, "container.internal", "true");
         compose_add_report_message(
-            service, COMPOSE_WARNING,
-            "is not isolated as under Docker: it can connect to the internet, and every service "
-            "of the project can connect to it");
+            service, COMPOSE_NOTE,
+            "networks: all are internal, so \"container.internal\" blocks its traffic with the "
+            "internet and other hosts");
     }
     json_t *networks = compose_take_key(project, service->in, "networks", JSON_OBJECT);
     json_object_foreach(networks, name, value)

@@ -8,7 +8,8 @@
 #include <stdlib.h>
 
 #define ONE_NETWORK                                                                                \
-    "the project has one network, in which each of its services can reach all others"
+    "the project has one network, in which each of its services can reach all others, also those " \
+    "on other networks; only \"internal\" is enforced"
 #define NO_DEVICES  "containers have no access to devices"
 #define NOT_OF_HOST "containers cannot share the host's namespaces"
 #define NOT_SHARED                                                                                 \

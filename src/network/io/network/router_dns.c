@@ -111,7 +111,8 @@ static bool try_next_resolver(struct router *router, struct dns_connection *c)
 {
     buf_clear(&c->response);
     router_watch_close(router, &c->resolver);
-    while (c->tries < router_count_resolvers(router)) {
+    const bool is_internal = netplan_is_internal(buf_bytes(&router->plan), c->source);
+    while (!is_internal && c->tries < router_count_resolvers(router)) {
         const struct net_addr *addr = &router->resolvers[c->tries++];
         c->resolver.fd =
             socket(addr->sa.any.sa_family, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);

@@ -468,7 +468,10 @@ void router_relay_datagram(struct router *router, struct router_fd_watch *watch)
     size_t len = port->use == PORT_DNS
                      ? netplan_build_dns_response(plan, source, datagram, false, response)
                      : 0;
-    struct udp_client_session *flow = len == 0 ? find_or_create_flow(router, port, &client) : NULL;
+    const bool is_relayed =
+        len == 0 && !(port->use == PORT_DNS && netplan_is_internal(plan, source));
+    struct udp_client_session *flow =
+        is_relayed ? find_or_create_flow(router, port, &client) : NULL;
     if (flow != NULL) {
         flow->used_at = router->now;
         list_move_to_tail(&router->flows, &flow->link);

@@ -139,6 +139,20 @@ static bool route_docker_dns_to_node(uint32_t own)
     return netlink_call(NETLINK_ROUTE, &request);
 }
 
+/* The node's table drops a container's IPv6 packets, but the backstop knows only IPv4 addresses.
+ * A kernel without IPv6 has no such setting. */
+static void disable_ipv6(const char *name)
+{
+    char path[64];
+    (void)snprintf(path, sizeof(path), "/proc/sys/net/ipv6/conf/%s/disable_ipv6", name);
+    const int fd = open(path, O_WRONLY | O_CLOEXEC);
+    if (fd >= 0) {
+        const ssize_t written = write(fd, "1", 1);
+        (void)written; /* the table still drops the packets */
+        (void)close(fd);
+    }
+}
+
 static bool configure_container_end(int space, uint32_t address)
 {
     const int own = open("/proc/thread-self/ns/net", O_RDONLY | O_CLOEXEC);
@@ -187,6 +201,7 @@ enum err veth_create_container_link(int home, uint32_t slot, pid_t pid, struct e
     if (space >= 0) {
         (void)close(space);
     }
+    disable_ipv6(name);
     return ok ? ERR_OK
               : err_note_set(note, err_from_errno(cause),
                              "cannot create the container's network interface %s: %s. The node "

@@ -82,6 +82,8 @@ bool netplan_is_valid_entry(const struct netplan_entry *entry)
         return entry->filtered_caller.slot == 0
                    ? netplan_is_service_user(entry->filtered_caller.user)
                    : entry->filtered_caller.slot >= NETPLAN_SLOT_MIN;
+    case NETPLAN_INTERNAL:
+        return entry->internal.slot >= NETPLAN_SLOT_MIN;
     case NETPLAN_PORT_RANGE:
         return entry->port_range.first >= NETPLAN_SLOT_MIN &&
                entry->port_range.first <= entry->port_range.last;
@@ -166,6 +168,17 @@ bool netplan_has_kind(struct bytes plan, enum netplan_entry_kind kind)
 bool netplan_has_containers(struct bytes plan)
 {
     return netplan_has_kind(plan, NETPLAN_HOST_PORT);
+}
+
+bool netplan_is_internal(struct bytes plan, uint32_t address)
+{
+    struct reader r = reader_of(plan);
+    for (struct netplan_entry entry; netplan_next_entry(&r, NETPLAN_INTERNAL, &entry);) {
+        if (address == (NETPLAN_CONTAINERS | entry.internal.slot)) {
+            return true;
+        }
+    }
+    return false;
 }
 
 bool netplan_has_links(struct bytes plan)

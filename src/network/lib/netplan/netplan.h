@@ -160,6 +160,8 @@ ERR_CHECKED enum err
 netplan_write_nft_rules(struct bytes plan, const struct netplan_node_params *node, struct buf *to);
 bool netplan_has_kind(struct bytes plan, enum netplan_entry_kind kind);
 bool netplan_has_containers(struct bytes plan);
+/* True if `address` belongs to an internal container, whose DNS queries must not be forwarded. */
+bool netplan_is_internal(struct bytes plan, uint32_t address);
 /* True if the plan has containers, the overlay or the tunnel, whose packets must pass the machine's
  * other firewalls. */
 bool netplan_has_links(struct bytes plan);

@@ -98,6 +98,7 @@ static const struct field LAYOUTS[][8] = {
                               FIELD(LIST, callee_group.callers)},
     [NETPLAN_CALLEE] = {FIELD(ADDRESS, callee.group), FIELD(PORT, callee.protocol),
                         FIELD(TARGET, callee.at)},
+    [NETPLAN_INTERNAL] = {FIELD(SLOT, internal.slot), FIELD(TARGET, internal.listener)},
     [NETPLAN_FORMER_PEER] = {FIELD(PORT, former_peer.has_backstop),
                              FIELD(SLOT, former_peer.peer_port), FIELD(TEXT, former_peer.address)}};
 

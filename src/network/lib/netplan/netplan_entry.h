@@ -49,6 +49,8 @@ enum netplan_entry_kind {
     NETPLAN_FILTERED_CALLER,
     NETPLAN_CALLEE_GROUP,
     NETPLAN_CALLEE,
+    /* The router of feature level 5 rejects a plan with the following kind. */
+    NETPLAN_INTERNAL,
     /* Stays last. It is encoded as NETPLAN_REPLACED without targets, which older routers ignore. */
     NETPLAN_FORMER_PEER
 };
@@ -255,7 +257,14 @@ struct netplan_callee_group {
 struct netplan_callee {
     struct netplan_endpoint at; /* the address 0 is this machine, and the port 0 is all ports */
     uint8_t protocol;           /* IPPROTO_TCP, IPPROTO_UDP, or 0 for both */
-    uint32_t group;             /* 0 admits all callers */
+    uint32_t group;             /* 0 admits all callers but internal containers */
+};
+
+/* The container `slot`, which is a filtered caller, connects only to the callees that admit it, and
+ * to the listeners of its entries of this kind. Only nodes and containers connect to it. */
+struct netplan_internal {
+    uint16_t slot;
+    struct netplan_endpoint listener; /* as the container sees it; zeros for none */
 };
 
 /* Only the member that is named after `kind` is valid, unless a comment lists the kinds. */
@@ -282,6 +291,7 @@ struct netplan_entry {
         struct netplan_filtered_caller filtered_caller;
         struct netplan_callee_group callee_group;
         struct netplan_callee callee;
+        struct netplan_internal internal;
         struct bytes allowed;                       /* see netplan_is_network_text */
         struct netplan_forward forward;             /* SERVICE, RELAY, PROXY_RELAY */
         struct netplan_overlay overlay;             /* OVERLAY_LINK, OVERLAY_PEER */

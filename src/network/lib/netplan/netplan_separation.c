@@ -16,19 +16,29 @@
  * reports, as with --fleet off or behind a NAT, that rule applies only to isolated callers.
  *
  * Nor is a port that a process has just opened by itself. Until it is, the chain `listening` drops
- * an isolated process's SYN-ACK, so the caller's next SYN is checked against the new plan. */
+ * an isolated process's SYN-ACK, so the caller's next SYN is checked against the new plan.
+ *
+ * A destination that is no service is open, except to internal containers. Their invalid packets
+ * are dropped, because a reset would end the connection to which a late segment belongs. */
 /* clang-format off */
 static const char FIXED_RULES[] =
     "chain separation {\n"
     "  ct direction reply accept\n"
     "  ct state related accept\n"
+    "  ct state invalid ip saddr @internal_containers drop\n"
     "  ip daddr 127.215.0.1 goto separated\n"
     "  ip daddr vmap @callee_addresses\n"
     "  ip daddr 248.0.0.0/8 goto separated\n"
-    "  meta l4proto != { tcp, udp } accept\n"
+    "  meta l4proto != { tcp, udp } goto callees_0\n"
     "  ip daddr . meta l4proto . th dport vmap @callee_endpoints\n"
     "  fib daddr type local meta l4proto . th dport vmap @callee_ports\n"
+    "  ip saddr . ip daddr . tcp dport @internal_listeners accept\n"
+    "  ip saddr @internal_containers goto separated\n"
     "  ct state new ip daddr @other_machines goto unknown_ports\n"
+    "}\n"
+    "chain separation_forward { type filter hook forward priority -130;\n"
+    "  ct state new ip daddr @internal_containers iifname != \"flv*\""
+    " ip saddr != @other_machines goto separated\n"
     "}\n"
     "chain listening {\n"
     "  ip saddr . meta l4proto . th sport vmap @callee_endpoints\n"
@@ -50,9 +60,12 @@ static const char DECLARATIONS[] =
     "set isolated_users { type uid; }\n"
     "set filtered_containers { type ipv4_addr; }\n"
     "set isolated_containers { type ipv4_addr; }\n"
+    "set internal_containers { type ipv4_addr; }\n"
+    "set internal_listeners { type ipv4_addr . ipv4_addr . inet_service; }\n"
     "set other_machines { type ipv4_addr; }\n"
     "set scanned_machines { type ipv4_addr; }\n"
     "chain callees_0 {\n"
+    "  ip saddr @internal_containers goto separated\n"
     "  accept\n"
     "}\n"
     "chain separated {\n"
@@ -79,6 +92,21 @@ static enum err add_caller_to_set(const char *set, const struct netplan_filtered
                      set, NETPLAN_IP_PRINT(NETPLAN_CONTAINERS | caller->slot));
 }
 
+static enum err write_internal(const struct netplan_internal *internal, struct buf *to)
+{
+    const uint32_t address = NETPLAN_CONTAINERS | internal->slot;
+    const struct netplan_endpoint at = internal->listener;
+    if (at.port == 0) {
+        return buf_printf(
+            to, "set internal_containers { type ipv4_addr; elements = { " NETPLAN_IP " }; }\n",
+            NETPLAN_IP_PRINT(address));
+    }
+    return buf_printf(to,
+                      "set internal_listeners { type ipv4_addr . ipv4_addr . inet_service; "
+                      "elements = { " NETPLAN_IP " . " NETPLAN_IP " . %u }; }\n",
+                      NETPLAN_IP_PRINT(address), NETPLAN_IP_PRINT(at.address), at.port);
+}
+
 static enum err write_group(const struct netplan_callee_group *group, struct buf *to)
 {
     TRY(buf_printf(to, "chain callees_%u {\n", group->number));
@@ -97,6 +125,9 @@ static enum err write_rules_of_entry(const struct netplan_entry *entry, struct b
         const struct netplan_filtered_caller *caller = &entry->filtered_caller;
         TRY(add_caller_to_set("filtered", caller, to));
         return caller->is_isolated ? add_caller_to_set("isolated", caller, to) : ERR_OK;
+    }
+    if (entry->kind == NETPLAN_INTERNAL) {
+        return write_internal(&entry->internal, to);
     }
     if (entry->kind == NETPLAN_NODE) {
         return buf_printf(to,

@@ -31,7 +31,8 @@ struct planner_release {
     struct shape_list aliases;
     struct shape_list project_names; /* "SERVICE" or "ALIAS:SERVICE" */
     struct shape_list needs;
-    bool is_private; /* see struct netplan_container */
+    bool is_private;  /* see struct netplan_container */
+    bool is_internal; /* see struct netplan_internal */
 };
 
 struct planner_instance {
@@ -58,6 +59,7 @@ struct planner {
     uint32_t own_address;
     struct netplan_port_range range;
     bool is_fifth_level; /* true if the cluster and the router have feature level 5 */
+    bool omits_internal; /* true if the router rejects NETPLAN_INTERNAL */
     struct access_members members;
     struct netplan_endpoint overlay_links[UINT8_MAX + 1]; /* by node ID; 0 if unknown */
 
@@ -114,6 +116,9 @@ void planner_add_container(struct planner *p, const struct planner_release *rele
 /* Lets the container `slot`, unless that is 0, reach a listener on a loopback address. */
 void planner_add_frontend(struct planner *p, uint16_t slot, struct netplan_endpoint listener,
                           bool is_identified);
+/* Lets the internal container `slot` reach a listener of the node, at any address. */
+void planner_add_internal_listener(struct planner *p, uint16_t slot,
+                                   struct netplan_endpoint listener);
 /* Filters the calls from the container `slot`, or else of `user`, unless both are 0. */
 void planner_add_caller(struct planner *p, const struct planner_release *release, uint32_t user,
                         uint16_t slot);

@@ -40,10 +40,22 @@ void planner_add_caller(struct planner *p, const struct planner_release *release
     caller.member = member != NULL ? *member : (struct access_member){.project = release->project};
     caller.member.is_isolated |= release->is_isolated;
     CHECK_OK(buf_append(&p->callers, bytes_of(&caller, sizeof(caller))));
-    if (p->has_separated_members && is_filtered_caller(&caller)) {
+    if ((p->has_separated_members || release->is_internal) && is_filtered_caller(&caller)) {
         p->is_filtered = true;
         ADD_ENTRY(p, NETPLAN_FILTERED_CALLER,
                   .filtered_caller = {caller.origin.address, slot, caller.member.is_isolated});
+    }
+    if (release->is_internal && slot != 0 && !p->omits_internal) {
+        ADD_ENTRY(p, NETPLAN_INTERNAL, .internal = {.slot = slot});
+    }
+}
+
+void planner_add_internal_listener(struct planner *p, uint16_t slot,
+                                   struct netplan_endpoint listener)
+{
+    listener.address = netplan_is_loopback(listener.address) ? NETPLAN_GATEWAY : listener.address;
+    if (slot != 0 && listener.address != 0 && !p->omits_internal) {
+        ADD_ENTRY(p, NETPLAN_INTERNAL, .internal = {slot, listener});
     }
 }
 

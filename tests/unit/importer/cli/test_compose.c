@@ -187,16 +187,21 @@ static void a_service_is_rejected_if_it_would_break_without_a_key(void **state)
     HAS("/t:mode=700");
 }
 
-static void a_service_on_internal_networks_publishes_no_ports(void **state)
+static void only_a_service_on_internal_networks_is_internal(void **state)
 {
     (void)state;
     import_project("'a': {'image': 'x', 'ports': [{'target': 1, 'published': '1'}], 'networks': "
                    "{'n': null}}, 'b': {'image': 'x', 'ports': [{'target': 2, 'published': '2'}], "
                    "'networks': {'n': null, 'm': null}}",
                    ", 'networks': {'n': {'internal': true}, 'm': {}}");
+    assert_int_equal(result.imported, 2);
     OMITS("publish: [1:1]");
     HAS("publish: [2:2]");
-    REPORTS("  a: is not isolated");
+    const char *key = strstr(text_of(&result.file), "internal: true");
+    assert_true(key != NULL && key < strstr(text_of(&result.file), "  b:"));
+    assert_null(strstr(key + 1, "internal: true"));
+    REPORTS("networks: all are internal");
+    REPORTS("networks is not imported: the project has one network");
 }
 
 static void names_become_unique_labels_and_remain_aliases(void **state)
@@ -612,7 +617,7 @@ int main(void)
         cmocka_unit_test(every_key_that_is_not_translated_is_reported),
         cmocka_unit_test(host_access_and_privileges_reject_only_their_service),
         cmocka_unit_test(a_service_is_rejected_if_it_would_break_without_a_key),
-        cmocka_unit_test(a_service_on_internal_networks_publishes_no_ports),
+        cmocka_unit_test(only_a_service_on_internal_networks_is_internal),
         cmocka_unit_test(names_become_unique_labels_and_remain_aliases),
         cmocka_unit_test(a_link_never_leads_to_the_wrong_service),
         cmocka_unit_test(a_service_does_not_wait_for_a_health_check_that_needs_it),
