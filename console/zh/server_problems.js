@@ -309,6 +309,11 @@ export const step = {
   'The container {0} has the same address as a container on another node': '容器 {0} 与另一节点上的容器地址相同',
   'Other nodes cannot reach it at its own address. The name of its service still works.': '其他节点无法通过它自己的地址访问它。其服务名称仍然可用。',
   'Run "flotilla restart {0}".': '运行“flotilla restart {0}”。',
+  'No deployed service gets the change of {0}': '没有任何已部署的服务收到 {0} 的变更',
+  'The project {0} is isolated, and reads only its own Nacos documents. Changes of the last day that no project has: {1}.':
+    '项目 {0} 已隔离，只读取它自己的 Nacos 配置。最近一天内没有任何项目收到的变更数：{1}。',
+  'Publish with the namespace {0}/{1}, or run "flotilla import nacos" with --project. Delete the shared key unless a client outside Flotilla reads it.':
+    '请使用命名空间 {0}/{1} 发布，或运行带 --project 的“flotilla import nacos”。如果 Flotilla 之外没有客户端读取这个共享的键，请删除它。',
   'line {0} of {1} is not an IP address or a network, and is ignored': '{1} 的第 {0} 行不是 IP 地址或网段，已忽略',
   'OpenSSL does not offer X25519': 'OpenSSL 不支持 X25519',
   'no port of --fleet-ports is free for the tunnel': '--fleet-ports 中没有可供隧道使用的空闲端口',

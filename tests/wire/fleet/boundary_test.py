@@ -117,7 +117,8 @@ AIMED: dict[str, list[Probe]] = {
                             Probe("shop-unused", "keep"), Probe("shop-unused", "purge")],
     "/v1/fleet/tunnels/*": [Probe("1/volume", body="backup {directory}"), Probe("1/exec", body="\x08{instance}"), Probe("1/log-files"),
                             Probe("1/port", body="\x08{instance}")],
-    "/v1/kv/*": [Probe("settings/mail", body="forged"), Probe("config/orders/data"), Probe("config/application/data"), Probe(query="recurse")],
+    "/v1/kv/*": [Probe("settings/mail", body="forged"), Probe("config/orders/data"), Probe("config/application/data"),
+                 Probe("shop/nacos/public/G/a", body="forged"), Probe("nacos/public/G/a", body="forged"), Probe(query="recurse")],
     "/v1/kv": [Probe(query="recurse")], "/v1/flotilla/keys/*": probes("settings/mail"),
     "/v1/txn": [Probe(body=[{"KV": {"Verb": verb, "Key": "settings/mail", "Session": "{session}"}}]) for verb in ("get", "delete", "unlock")],
     "/v1/flotilla/tree": [Probe(query="path=/services/orders"), Probe(query="path=/services")],
@@ -270,7 +271,7 @@ AIMED_KEYS: list[Mapping[str, object]] = [
     {**PROCESS, "name": "orders"}, {**PROCESS, "name": "legacy"}, {**PROCESS, "name": "orders", "short_name": "other"},
     {**PROCESS, "project": "shop"}, {**PROCESS, "isolated": False, "needs": "orders"}, {**PROCESS, "environment": "staging", "isolated": True, "needs": "orders"},
     {**PROCESS, "offer": ["service to *", "queue:MAIL to *", "secret:shop/key to *"], "needs": "queue:MAIL"},
-    *(dict(PROCESS, needs=need) for need in ("orders", "legacy", "register:orders", "queue:MAIL", "queue:MAIL-dead", "queue:UNUSED", "subject:>", "subject:mail.>",
+    *(dict(PROCESS, needs=need) for need in ("orders", "legacy", "register:orders", "external:orders", "external:unknown", "queue:MAIL", "queue:MAIL-dead", "queue:UNUSED", "subject:>", "subject:mail.>",
                                              "subject:$JS.API.>", "subject:_INBOX.>", "key:settings/", "key:shop-staging", "key:config/:ro", "znode:/", "znode:/services")),
     {**PROCESS, "needs": "orders", "project_names": ["orders"]},
     *(PROCESS | {key: {"A": f"secret:{path}"}} for key in ("env", "files") for path in ("password", "shop/key", "shop/key#1")),
@@ -367,7 +368,7 @@ def deploy_production() -> dict[str, str]:
                            "needs": ["queue:MAIL", "key:settings/"]})
     site.run("queue", "add", "MAIL", "mail.>")
     site.run("queue", "publish", "mail.new", MARK)
-    for key in "settings/mail", "config/orders/data", "config/application/data":
+    for key in "settings/mail", "config/orders/data", "config/application/data", "shop/nacos/public/G/a", "nacos/public/G/a":
         site.run("kv", "put", key, MARK)
     site.enable_acls()
     session = site.ask(site.admin_token, "PUT", "/v1/session/create", {"Name": MARK, "NodeChecks": []}).json()["ID"]

@@ -69,6 +69,9 @@ def the_upgrade_and_the_next_deployment_restart_nothing() -> None:
     check("shop-qa" not in run(NEW, "secret list") + run(NEW, "volume ls"), "the new client cannot remove an environment of the old node")
     released.replace(fleet, node, NEW)
     wait_until("the node has reported its version", lambda: (node.status() or {}).get("level", {}).get("known") == released.NEWEST, 120)
+    rejection = rig.ask(node.http, "POST", "/v1/fleet/deploy?dry-run", json.dumps({"name": "mover", "run": "true", "needs": "external:seata"}),
+                        {"X-Flotilla-Key": (node.directory / "fleet.key").read_text().split()[0]}).text()
+    check("feature version" in rejection, rejection)
     run(NEW, "members level --raise")
     check(deploy(NEW, "1") == [False, False] and pids() == before, "a service was restarted")
     check(json.loads(run(NEW, "deployments --json"))["deployments"][0]["kind"] == "deploy", "the deployment was not recorded")

@@ -3,6 +3,7 @@ control_sources += files(
   'problem_sources_certificates.c',
   'problem_sources_denials.c',
   'problem_sources_deployments.c',
+  'problem_sources_documents.c',
   'problem_sources_local_backup.c',
   'problem_sources_nodes.c',
   'problem_sources_services.c',

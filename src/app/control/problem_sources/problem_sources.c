@@ -24,6 +24,7 @@ static const struct source_kind {
     [SOURCE_LOCAL_BACKUP] = {"local backup", problem_scan_local_backup, 0, 0},
     [SOURCE_DEPENDENCIES] = {"dependencies", problem_scan_stopped_dependencies, 0, 0},
     [SOURCE_SETUP] = {"setup", problem_scan_setup, 0, 0},
+    [SOURCE_DOCUMENTS] = {"Nacos documents", problem_scan_documents, 0, 0},
 };
 
 struct source_scan_context {

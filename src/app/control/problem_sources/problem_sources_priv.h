@@ -19,6 +19,7 @@ enum source_id {
     SOURCE_LOCAL_BACKUP,
     SOURCE_DEPENDENCIES,
     SOURCE_SETUP,
+    SOURCE_DOCUMENTS,
     SOURCE_COUNT
 };
 
@@ -91,6 +92,7 @@ enum err problem_scan_traffic(struct problem_scan *scan);
 enum err problem_scan_certificates(struct problem_scan *scan);
 enum err problem_scan_local_backup(struct problem_scan *scan);
 enum err problem_scan_setup(struct problem_scan *scan);
+enum err problem_scan_documents(struct problem_scan *scan);
 enum err problem_scan_stopped_dependencies(struct problem_scan *scan);
 
 bool problem_is_packaged_data_dir(const char *path);

@@ -3,16 +3,6 @@
 
 #include "access/access_needs.h"
 
-static bool needs_name_service(struct bytes needs, struct bytes service)
-{
-    for (struct access_need need; access_needs_next(&needs, &need);) {
-        if (need.kind == ACCESS_NEED_SERVICE && bytes_eq_nocase(need.name, service)) {
-            return true;
-        }
-    }
-    return false;
-}
-
 /* Returns the position of the first `mark` in `text`, or text.len. */
 static size_t find_mark(struct bytes text, const char *mark)
 {
@@ -51,8 +41,18 @@ static bool is_out_of_reach(const struct access_holder *who, const struct access
     const struct bytes project = who->member != NULL ? who->member->project : BYTES_LITERAL("");
     return access_are_separated(who->member, callee) &&
            (callee == NULL || level != ACCESS_READ || !access_is_offered(callee, project) ||
-            !needs_name_service(who->needs, callee->name) ||
+            !access_needs_have(who->needs, ACCESS_NEED_SERVICE, callee->name) ||
             !bytes_eq(access_cluster_name(who, callee->name), callee->name));
+}
+
+/* An `external:` entry grants nothing once a deployed service has the name. */
+static bool is_name_out_of_reach(const struct access_holder *who, struct bytes name,
+                                 enum access_level level)
+{
+    const struct access_member *callee = find_callee(who, name);
+    return is_out_of_reach(who, callee, level) &&
+           !(callee == NULL && level == ACCESS_READ &&
+             access_needs_have(who->needs, ACCESS_NEED_EXTERNAL, name));
 }
 
 static bool includes_service_out_of_reach(const struct access_holder *who,
@@ -60,7 +60,7 @@ static bool includes_service_out_of_reach(const struct access_holder *who,
 {
     const struct access_members members = access_members_known_to(who);
     if (!wanted->is_prefix) {
-        return is_out_of_reach(who, find_callee(who, wanted->name), wanted->level);
+        return is_name_out_of_reach(who, wanted->name, wanted->level);
     }
     bool found = access_is_isolated(who);
     for (size_t i = 0; i < members.count && !found; i++) {
@@ -94,14 +94,30 @@ bool access_isolation_denies(const struct access_holder *who, const struct acces
 
 bool access_isolation_denies_call(const struct access_holder *who, struct bytes service)
 {
-    return who != NULL && who->service.len > 0 &&
-           is_out_of_reach(who, find_callee(who, service), ACCESS_READ);
+    return who != NULL && who->service.len > 0 && is_name_out_of_reach(who, service, ACCESS_READ);
 }
 
 bool access_isolation_hides_configuration(const struct access_holder *who,
                                           const struct access_rule *wanted)
 {
     return is_shared_configuration(wanted) && access_isolation_denies(who, wanted);
+}
+
+struct bytes access_project_of_document(struct access_members members, struct bytes key)
+{
+    char prefix[ACCESS_NEED_MAX + 1];
+    const struct bytes label = bytes_of(key.data, bytes_find(key, '/'));
+    /* All projects share the keys below the last two names. */
+    if (!bytes_has_prefix(bytes_from(key, label.len), BYTES_LITERAL("/nacos/")) ||
+        bytes_eq_str(label, "nacos") || bytes_eq_str(label, "config")) {
+        return BYTES_LITERAL("");
+    }
+    for (size_t i = 0; i < members.count; i++) {
+        if (bytes_has_prefix(key, access_nacos_prefix(members.at[i].project, prefix))) {
+            return members.at[i].project;
+        }
+    }
+    return label;
 }
 
 bool access_translates_names(const struct access_holder *who)

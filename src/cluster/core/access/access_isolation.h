@@ -19,7 +19,8 @@ static inline struct bytes access_isolated_project(const struct access_holder *w
 
 /* True if the caller is isolated and its needs do not grant `wanted`, or if `wanted` includes a
  * separated service. A separated service can only be read, and only if the caller's needs name it
- * and it is offered to the caller's project. */
+ * and it is offered to the caller's project, or if it is not deployed and has an `external:`
+ * entry. */
 bool access_isolation_denies(const struct access_holder *who, const struct access_rule *wanted);
 /* True if the caller may not call the service with this cluster-wide name. */
 bool access_isolation_denies_call(const struct access_holder *who, struct bytes service);
@@ -28,6 +29,10 @@ bool access_isolation_denies_call(const struct access_holder *who, struct bytes 
  * missing. */
 bool access_isolation_hides_configuration(const struct access_holder *who,
                                           const struct access_rule *wanted);
+
+/* Returns the project whose Nacos documents include the key, or an empty slice. The project need
+ * not be deployed yet. */
+struct bytes access_project_of_document(struct access_members members, struct bytes key);
 
 /* False if the next two functions change no name. */
 bool access_translates_names(const struct access_holder *who);

@@ -1,16 +1,22 @@
 /* Derives the permissions of a deployed service from its name and its `needs`. */
 #include "access/access_needs.h"
 
+#include "text/text.h"
+
 #define READ_ONLY   BYTES_LITERAL(":ro")
 #define DEAD_SUFFIX BYTES_LITERAL("-dead")
 /* Spring Cloud reads the configuration of this name for every application. */
 #define ALL_APPLICATIONS BYTES_LITERAL("application")
 
+enum {
+    DUBBO_REVISION_LEN = 32
+};
+
 static const char *const KIND_PREFIXES[] = {
     [ACCESS_NEED_SERVICE] = "",         [ACCESS_NEED_REGISTRY] = "registry:",
     [ACCESS_NEED_QUEUE] = "queue:",     [ACCESS_NEED_REGISTER] = "register:",
     [ACCESS_NEED_SUBJECT] = "subject:", [ACCESS_NEED_KEY] = "key:",
-    [ACCESS_NEED_ZNODE] = "znode:"};
+    [ACCESS_NEED_ZNODE] = "znode:",     [ACCESS_NEED_EXTERNAL] = "external:"};
 
 static bool strip_prefix(struct bytes *text, struct bytes prefix)
 {
@@ -88,6 +94,9 @@ const char *access_need_validate(const struct access_need *need)
         (name.data[0] != '/' || (name.len > 1 && name.data[name.len - 1] == '/'))) {
         return "expected a path that begins and does not end with a slash, such as znode:/locks";
     }
+    if (need->kind == ACCESS_NEED_EXTERNAL && bytes_find(name, '*') < name.len) {
+        return "expected the name of one service, such as external:seata-server";
+    }
     struct bytes rest = name;
     return strip_suffix(&rest, READ_ONLY) ? "only key: and znode: accept the suffix :ro" : NULL;
 }
@@ -99,6 +108,16 @@ bool access_needs_next(struct bytes *needs, struct access_need *ret_need)
     }
     *ret_need = access_need_parse(take_until(needs, '\n'));
     return true;
+}
+
+bool access_needs_have(struct bytes needs, enum access_need_kind kind, struct bytes name)
+{
+    for (struct access_need need; access_needs_next(&needs, &need);) {
+        if (need.kind == kind && bytes_eq_nocase(need.name, name)) {
+            return true;
+        }
+    }
+    return false;
 }
 
 /* ---- subjects -------------------------------------------------------------------------------- */
@@ -221,6 +240,7 @@ static bool need_concerns(const struct access_need *need, enum access_resource r
     const bool may_write = !need->is_read_only;
     switch (need->kind) {
     case ACCESS_NEED_SERVICE:
+    case ACCESS_NEED_EXTERNAL:
     case ACCESS_NEED_REGISTRY:
         return resource == ACCESS_SERVICE && level == ACCESS_READ;
     case ACCESS_NEED_REGISTER:
@@ -243,6 +263,7 @@ static bool need_covers_name(const struct access_need *need, const struct access
     case ACCESS_NEED_REGISTRY:
         return true;
     case ACCESS_NEED_SERVICE:
+    case ACCESS_NEED_EXTERNAL:
     case ACCESS_NEED_REGISTER:
         return !wanted->is_prefix && bytes_eq_nocase(wanted->name, need->name);
     case ACCESS_NEED_QUEUE:
@@ -294,12 +315,21 @@ struct bytes access_nacos_prefix(struct bytes isolated_project, char dest[ACCESS
     return buf_bytes(&prefix);
 }
 
-/* True if NAMESPACE/GROUP/DATA_ID is a document that every Dubbo application writes: the mapping of
- * an interface to applications, or a definition such as INTERFACE:VERSION:GROUP:provider:APP. */
-static bool is_dubbo_metadata(struct bytes document)
+/* Dubbo's revisions are MD5 hashes. */
+static bool is_dubbo_revision(struct bytes text)
+{
+    bool is_hash = text.len == DUBBO_REVISION_LEN;
+    for (size_t i = 0; i < text.len && is_hash; i++) {
+        is_hash = text_hex_digit(text.data[i]) >= 0;
+    }
+    return is_hash;
+}
+
+bool access_is_dubbo_metadata(struct bytes document)
 {
     (void)take_until(&document, '/');
-    bool found = bytes_eq_str(take_until(&document, '/'), "mapping");
+    const struct bytes group = take_until(&document, '/');
+    bool found = bytes_eq_str(group, "mapping") || is_dubbo_revision(group);
     for (unsigned field = 0; document.len > 0 && !found; field++) {
         const struct bytes text = take_until(&document, ':');
         found = field > 0 && document.len > 0 &&
@@ -318,7 +348,8 @@ bool access_needs_allow_nacos(struct bytes isolated_project, struct bytes needs,
         is_needed = bytes_eq(take_until(&needs, '\n'), ACCESS_NEED_NACOS);
     }
     return is_needed && strip_prefix(&document, access_nacos_prefix(isolated_project, text)) &&
-           (wanted->level < ACCESS_WRITE || (!wanted->is_prefix && is_dubbo_metadata(document)));
+           (wanted->level < ACCESS_WRITE ||
+            (!wanted->is_prefix && access_is_dubbo_metadata(document)));
 }
 
 bool access_needs_allow_any_name(struct bytes needs, enum access_resource resource,

@@ -7,6 +7,8 @@
  *   registry:nacos   also reading Nacos's configuration documents, and writing those that Dubbo
  *                    maintains
  *   register:NAME    registering instances under that name; the fleet adds the service's own
+ *   external:NAME    discovering a service that Flotilla does not deploy, even from an isolated
+ *                    project
  *   queue:STREAM     the JetStream API of the stream and of its dead letters, and reply inboxes
  *   subject:FILTER   publishing and subscribing, and reply inboxes
  *   key:PREFIX[:ro]  the keys with that prefix; without :ro also sessions
@@ -31,6 +33,7 @@ enum access_need_kind {
     ACCESS_NEED_QUEUE,
     /* The following kinds need feature level 4. */
     ACCESS_NEED_REGISTER,
+    ACCESS_NEED_EXTERNAL, /* needs feature level 6 */
     ACCESS_NEED_SUBJECT,
     ACCESS_NEED_KEY,
     ACCESS_NEED_ZNODE
@@ -50,6 +53,9 @@ const char *access_need_validate(const struct access_need *need);
  * list is empty. */
 bool access_needs_next(struct bytes *needs, struct access_need *ret_need);
 
+/* True if the list has an entry of this kind with this name, ignoring case. */
+bool access_needs_have(struct bytes needs, enum access_need_kind kind, struct bytes name);
+
 /* True if the service with this list of needs has the permission `wanted`. If `wanted` is a prefix
  * rule, the service must have the permission for every name with that prefix. */
 bool access_needs_allow(struct bytes service, struct bytes needs, const struct access_rule *wanted);
@@ -60,6 +66,10 @@ bool access_needs_allow_isolated(struct bytes service, struct bytes needs,
 /* Writes the prefix of the keys that hold the Nacos documents of an isolated project, or of all
  * other clients if `isolated_project` is empty. Returns the prefix, which is in `dest`. */
 struct bytes access_nacos_prefix(struct bytes isolated_project, char dest[ACCESS_NEED_MAX + 1]);
+/* True if NAMESPACE/GROUP/DATA_ID is a document that Dubbo applications write: the mapping of an
+ * interface to applications, a definition such as INTERFACE:VERSION:GROUP:provider:APP, or, with
+ * metadata-type=remote, an application's metadata, whose group is its revision. */
+bool access_is_dubbo_metadata(struct bytes document);
 /* True if `needs` has registry:nacos, and that entry grants `wanted`. The two functions above do
  * not include this permission, because it depends on the project. */
 bool access_needs_allow_nacos(struct bytes isolated_project, struct bytes needs,

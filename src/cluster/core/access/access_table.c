@@ -643,12 +643,21 @@ static enum access_level access_level_from_policies(const struct access_holder *
     return best.level;
 }
 
-static bool may_read_project_of_service(const struct access_holder *who, struct bytes service)
+/* A rule for a project also grants reading its services, and with write access its documents. */
+static bool project_rule_allows(const struct access_holder *who, const struct access_rule *wanted)
 {
-    const struct access_member *member = access_find_member(who->table->members, service);
-    return member != NULL && member->project.len > 0 &&
-           level_suffices(who, ACCESS_PROJECT, ACCESS_READ,
-                          access_level_from_policies(who, ACCESS_PROJECT, member->project));
+    const bool is_key = wanted->resource == ACCESS_KEY;
+    const struct access_member *member =
+        wanted->resource == ACCESS_SERVICE && wanted->level == ACCESS_READ
+            ? access_find_member(who->table->members, wanted->name)
+            : NULL;
+    const struct bytes project =
+        is_key           ? access_project_of_document(access_members_known_to(who), wanted->name)
+        : member != NULL ? member->project
+                         : BYTES_LITERAL("");
+    return project.len > 0 &&
+           level_suffices(who, ACCESS_PROJECT, is_key ? ACCESS_WRITE : ACCESS_READ,
+                          access_level_from_policies(who, ACCESS_PROJECT, project));
 }
 
 bool access_may(const struct access_holder *who, enum access_resource resource,
@@ -660,8 +669,7 @@ bool access_may(const struct access_holder *who, enum access_resource resource,
     }
     const enum access_level has = access_level_from_policies(who, resource, name);
     return needs_allow(who, &wanted) || level_suffices(who, resource, need, has) ||
-           (resource == ACCESS_SERVICE && need == ACCESS_READ && has == ACCESS_NONE &&
-            may_read_project_of_service(who, name));
+           (has == ACCESS_NONE && project_rule_allows(who, &wanted));
 }
 
 bool access_has_explicit_deny_rule(const struct access_holder *who, enum access_resource resource,

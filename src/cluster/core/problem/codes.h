@@ -295,6 +295,12 @@
       "{subject} lacks a permission",                                                              \
       "ACLs denied a {protocol} request, or filtered its result: {request}.",                      \
       "{remedy}")                                                                                  \
+    X(PROBLEM_DOCUMENT_UNREAD, "document_unread", CLUSTER, WARNING, 0, 0,                          \
+      "No deployed service gets the change of {key}",                                              \
+      "The project {project} is isolated, and reads only its own Nacos documents. Changes of "     \
+      "the last day that no project has: {documents}.",                                            \
+      "Publish with the namespace {project}/{namespace}, or run \"flotilla import nacos\" with "   \
+      "--project. Delete the shared key unless a client outside Flotilla reads it.")               \
     X(PROBLEM_MIRROR_OFF, "mirror_off", SERVICE, WARNING, 10, IS_LOCAL,                            \
       "ZooKeeper clients cannot find {subject}",                                                   \
       "A client found no znodes of this service under {root}. Instances that only other "          \

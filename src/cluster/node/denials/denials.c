@@ -94,10 +94,12 @@ void denial_format_hint(const struct access_holder *who, const struct access_rul
                       access_are_separated(who->member, access_find_member(members, wanted->name));
     }
     if (suggest_need(&in_project, need)) {
-        (void)snprintf(dest, DENIAL_REMEDY_MAX,
-                       " - add \"%s\" to \"needs\" in the service file of %.*s%s", need,
-                       BYTES_PRINT(who->service),
-                       needs_offer ? "; the other service's file must also offer it" : "");
+        const bool is_external =
+            needs_offer && access_find_member(access_members_known_to(who), wanted->name) == NULL;
+        (void)snprintf(
+            dest, DENIAL_REMEDY_MAX, " - add \"%s%s\" to \"needs\" in the service file of %.*s%s",
+            is_external ? "external:" : "", need, BYTES_PRINT(who->service),
+            needs_offer && !is_external ? "; the other service's file must also offer it" : "");
     }
 }
 

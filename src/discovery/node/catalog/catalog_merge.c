@@ -370,8 +370,10 @@ static uint8_t choose_readers(const struct registration_group *group,
         /* The znode of a Dubbo port is of no use to a client that looks for the HTTP port. */
         const bool has_own = own->exists && (by != REGISTRY_ORIGIN_ZOOKEEPER ||
                                              own->host_port == group->location.process.host_port);
+        const bool is_left_to_client = by == REGISTRY_ORIGIN_NACOS && is_deployed &&
+                                       catalog_process_has_nacos_mark(&group->stored.process);
         if (by != REGISTRY_ORIGIN_FLEET &&
-            (by == (unsigned)self->origin || (is_chosen && !has_own))) {
+            (by == (unsigned)self->origin || (is_chosen && !has_own && !is_left_to_client))) {
             readers |= reader_bit(CATALOG_FOR_CLIENTS, (enum registry_origin)by);
         }
     }

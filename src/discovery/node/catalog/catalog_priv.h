@@ -214,6 +214,7 @@ ERR_CHECKED enum err catalog_process_redirect_pair(const struct catalog_process 
 ERR_CHECKED enum err catalog_process_redirect_probe(struct catalog *c,
                                                     const struct registry_instance *instance,
                                                     struct registry_check *check);
+bool catalog_process_has_nacos_mark(const struct catalog_process *process);
 /* True if `host` is an IP address of the process's machine at which it does not listen on
  * `port`. */
 bool catalog_process_is_wrong_address(const struct catalog_process *process, struct bytes host,

@@ -209,6 +209,11 @@ static bool is_name_of_machine(const struct catalog_process *process, struct byt
     return is_found && host.len > 0;
 }
 
+bool catalog_process_has_nacos_mark(const struct catalog_process *process)
+{
+    return is_name_of_machine(process, BYTES_LITERAL(CATALOG_PROCESS_NACOS));
+}
+
 bool catalog_process_is_wrong_address(const struct catalog_process *process, struct bytes host,
                                       uint16_t port)
 {
@@ -335,6 +340,17 @@ enum err catalog_process_registrations(struct table_txn *txn, uint32_t node, uin
     return err == ERR_OK
                ? catalog_registrations_at(txn, port, stored.process.address, visit, context)
                : err_ignore(err, ERR_NOT_FOUND);
+}
+
+enum err catalog_process_uses_nacos(struct table_txn *txn, uint32_t node, uint16_t port,
+                                    struct bytes id, bool *ret_uses_nacos)
+{
+    struct catalog_stored_process stored;
+    const enum err err = catalog_process_get(txn, node, port, &stored);
+    TRY(err_ignore(err, ERR_NOT_FOUND));
+    *ret_uses_nacos = err == ERR_OK && bytes_eq(stored.process.id, id) &&
+                      catalog_process_has_nacos_mark(&stored.process);
+    return ERR_OK;
 }
 
 enum err catalog_process_peers(struct table_txn *txn, const struct registry_instance *instance,

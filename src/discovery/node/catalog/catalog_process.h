@@ -15,6 +15,8 @@
 /* As the last of a process's machine names, which older versions take for a name that never
  * matches: the first port is open only at the process's `address`. */
 #define CATALOG_PROCESS_BOUND "(bound)"
+/* Likewise, at any position: Nacos clients see only the process's own Nacos registrations. */
+#define CATALOG_PROCESS_NACOS "(nacos)"
 
 enum {
     CATALOG_PROCESS_LEASE_MS = 30 * 1000,
@@ -70,6 +72,10 @@ ERR_CHECKED enum err catalog_process_peers(struct table_txn *txn,
 ERR_CHECKED enum err catalog_process_id_of(struct table_txn *txn,
                                            const struct registry_instance *instance,
                                            struct bytes *ret_id);
+/* Sets `*ret_uses_nacos` if the deployed instance `id`, with `port` on `node`, has a record with
+ * CATALOG_PROCESS_NACOS. */
+ERR_CHECKED enum err catalog_process_uses_nacos(struct table_txn *txn, uint32_t node, uint16_t port,
+                                                struct bytes id, bool *ret_uses_nacos);
 /* Sets `*ret_has_port` if a process on `node` has this host port. */
 ERR_CHECKED enum err catalog_process_has_port(struct table_txn *txn, uint32_t node, uint16_t port,
                                               bool *ret_has_port);

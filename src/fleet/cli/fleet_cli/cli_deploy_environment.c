@@ -158,11 +158,14 @@ static const char *own_prefix(enum access_need_kind kind)
                                          : NULL;
 }
 
-/* Returns the entry of `needs` that the environment can have in place of `entry`. */
+/* Returns the entry of `needs` that the environment can have in place of `entry`, or NULL. */
 static json_t *suggest_need(const struct clash_search *search, struct bytes entry)
 {
     const struct access_need need = access_need_parse(entry);
     const struct bytes kind = bytes_of(entry.data, bytes_find(entry, ':'));
+    if (need.kind == ACCESS_NEED_EXTERNAL) {
+        return NULL; /* the service may be production's */
+    }
     if (bytes_eq_str(entry, "registry:zookeeper")) {
         (void)json_object_set_new(
             search->fix, "env",
@@ -193,7 +196,10 @@ static void find_clashing_needs(const struct clash_search *search)
     }
     json_t *needs = json_array();
     JSON_IN_FOREACH (entry, written) {
-        (void)json_array_append_new(needs, suggest_need(search, json_in_text(entry)));
+        json_t *suggested = suggest_need(search, json_in_text(entry));
+        if (suggested != NULL) {
+            (void)json_array_append_new(needs, suggested);
+        }
     }
     if (!json_equal(needs, written)) {
         (void)json_object_set(search->fix, "needs", needs);
@@ -349,6 +355,51 @@ static void warn_of_disabled_acls(const struct deploy_command *d)
     json_decref(status);
 }
 
+/* Looks for a document that a person has written. Dubbo's metadata does not count. */
+static bool has_documents(const struct deploy_command *d, struct bytes isolated_project)
+{
+    char prefix[ACCESS_NEED_MAX + 1];
+    char target[2 * ACCESS_NEED_MAX];
+    const size_t root_len = access_nacos_prefix(isolated_project, prefix).len;
+    (void)snprintf(target, sizeof(target), "/v1/kv/%s?keys", prefix);
+    json_t *keys = client_try_get_json(&d->work->client, target);
+    bool found = false;
+    JSON_IN_FOREACH (key, keys) {
+        const struct bytes name = json_in_text(key);
+        found =
+            found || (name.len > root_len && !access_is_dubbo_metadata(bytes_from(name, root_len)));
+    }
+    json_decref(keys);
+    return found;
+}
+
+/* Production's documents name its databases and hold its passwords, so they are never inherited.
+ * A project's token cannot see them, and therefore gets only the warning. */
+static int check_documents(const struct deploy_command *d)
+{
+    const struct fleet_cli_options *options = fleet_options(d->work);
+    const struct manifest *m = &d->services->manifest;
+    const struct bytes base = manifest_base_project(m);
+    bool uses_nacos = false;
+    for (const struct deploy_service_definition *s = d->services; s < d->services + d->count; s++) {
+        for (uint32_t i = 0; s->is_chosen && i < s->manifest.needs.count; i++) {
+            uses_nacos |= bytes_eq(s->manifest.needs.at[i].name, ACCESS_NEED_NACOS);
+        }
+    }
+    if (!uses_nacos || options->check || has_documents(d, m->project)) {
+        return CLIENT_OK;
+    }
+    const bool stops = cli_deploy_has_edition(d) && !options->force && has_documents(d, base);
+    const int code = client_fail(
+        &d->work->client, stops ? CLIENT_FAILED : CLIENT_OK,
+        "%sthe environment %s has no Nacos documents, and does not inherit production's; to add "
+        "them, run flotilla import nacos FILE --env %s, with --from-env production in place of "
+        "FILE for a copy",
+        stops ? "" : "warning: ", options->env, options->env);
+    return stops ? client_next(code, "import the documents, or add --force to deploy without them")
+                 : code;
+}
+
 int cli_deploy_review_environment(const struct deploy_command *d)
 {
     if (!cli_is_derived_environment(fleet_options(d->work)->env)) {
@@ -356,6 +407,7 @@ int cli_deploy_review_environment(const struct deploy_command *d)
     }
     CLIENT_TRY(d->block == NULL ? check_name_without_block(d) : CLIENT_OK);
     CLIENT_TRY(reject_clashes(d));
+    CLIENT_TRY(check_documents(d));
     for (const struct deploy_service_definition *s = d->services; s < d->services + d->count; s++) {
         if (s->is_chosen) {
             warn_of_inherited_variables(d, s);

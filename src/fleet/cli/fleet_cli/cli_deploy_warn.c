@@ -355,7 +355,8 @@ void cli_deploy_warn_of_literal_env(const struct deploy_service_definition *s, c
 }
 
 /* Returns an object whose keys are the services of the file, the deployed and the registered
- * services, and the gateway's services. Returns NULL if the node does not list them. */
+ * services, and the gateway's services. The value is true for the first two kinds. Returns NULL
+ * if the node does not list them. */
 static json_t *list_known_services(const struct deploy_command *d)
 {
     static const char *const LISTS[] = {CLI_FLEET_SERVICES "?stale", "/v1/flotilla/services?stale",
@@ -368,9 +369,11 @@ static json_t *list_known_services(const struct deploy_command *d)
             json_decref(known);
             return NULL;
         }
-        (void)json_object_update(known, services);
+        (void)json_object_update_missing(known, services);
         JSON_IN_FOREACH (service, services) {
-            (void)json_object_set(known, client_text(service, "name"), json_true());
+            const char *name = client_text(service, "name");
+            (void)json_object_set(
+                known, name, json_boolean(i == 0 || json_is_true(json_object_get(known, name))));
         }
         json_decref(answer);
     }
@@ -396,6 +399,13 @@ static void warn_of_unknown_needs(const struct deploy_command *d,
                               name, similar != NULL ? "did you mean \"" : "",
                               similar != NULL ? similar : "requests to it fail until it is",
                               similar != NULL ? "\"?" : "");
+        }
+        if (known != NULL && s->manifest.isolated && strchr(name, ':') == NULL &&
+            !json_is_true(json_object_get(known, name))) {
+            (void)client_fail(&s->work.client, CLIENT_OK,
+                              "warning: an isolated project cannot discover %s unless Flotilla "
+                              "deploys it; if it runs elsewhere, write external:%s in \"needs\"",
+                              name, name);
         }
     }
     json_decref(known);

@@ -41,7 +41,7 @@ static const struct key_help {
     KEY("password.variable", "", "A variable of `env` whose secret a container [takes without a restart](#passwords-without-a-restart)"),
     KEY("password.apply", "", "Command that makes the server in the container accept the passwords in `$FLOTILLA_PASSWORDS`"),
     KEY("files", "", "Secrets to provide as in-memory files; each variable holds the path of its file"),
-    KEY("needs", "", "[Dependencies](#dependencies) whose addresses and permissions the service receives: `SERVICE`, `queue:STREAM`, `subject:SUBJECT`, `registry:PROTOCOL`, `key:PREFIX`, `znode:PATH` or `register:NAME`"),
+    KEY("needs", "", "[Dependencies](#dependencies) whose addresses and permissions the service receives: `SERVICE`, `queue:STREAM`, `subject:SUBJECT`, `registry:PROTOCOL`, `key:PREFIX`, `znode:PATH`, `register:NAME` or `external:NAME`"),
     KEY("user", "[its own](../guides/deployments.md#isolation)", "The node's user or one of its `--run-as` users; setting it also gives a private `/tmp`"),
     KEY("private_tmp", "`true` in edition 2 and in an environment", "Give each process of an [isolated](../guides/deployments.md#isolation) service its own in-memory `/tmp`, which ends with the instance"),
     KEY("exclusive", "`false`", "Never run two instances at once, even during a network partition"),

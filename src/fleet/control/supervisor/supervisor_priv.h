@@ -238,6 +238,7 @@ struct supervised_instance {
     clk_ns publish_at;       /* when that record must be renewed */
     uint32_t inspected_pid;  /* the process that `is_bound_to_host` describes */
     bool is_bound_to_host;   /* true if its main port is open at $HOST alone */
+    bool uses_nacos;         /* the process decides itself where Nacos clients find it */
 
     /* State of the instance's status report to the cluster: */
     struct list unreported;

@@ -344,12 +344,31 @@ struct name_search {
     struct table_txn *txn;
 };
 
+/* Makes the instance whose process has registered with Nacos write its record again. */
+static enum err note_nacos_registration(const struct name_search *search,
+                                        const struct registry_instance *instance)
+{
+    struct bytes id;
+    TRY(catalog_process_id_of(search->txn, instance, &id));
+    MAP_FOREACH (node, &search->names->supervisor->instances) {
+        struct supervised_instance *it = CONTAINER_OF(node, struct supervised_instance, by_key);
+        if (!it->uses_nacos && bytes_eq(it->id, id)) {
+            it->uses_nacos = true;
+            supervised_schedule_evaluation(it);
+        }
+    }
+    return ERR_OK;
+}
+
 static enum err consider_definition(void *context, const struct registry_instance *instance)
 {
     const struct name_search *search = context;
     const uint32_t self = node_config(search->names->supervisor->controller.node)->id;
     struct catalog_where where;
     bool has_port = false;
+    if (instance->origin == REGISTRY_ORIGIN_NACOS) {
+        TRY(err_ignore(note_nacos_registration(search, instance), ERR_NOT_FOUND));
+    }
     if (resolver_is_host(instance->address)) {
         TRY(catalog_process_has_port(search->txn, self, instance->port, &has_port));
     }
@@ -520,6 +539,9 @@ static enum err encode_process(const struct supervised_instance *it,
     buf_init(&names, SIZE_MAX);
     w = writer_of(&names);
     write_raw(&w, process.machine_names);
+    if (it->uses_nacos) {
+        write_blob(&w, BYTES_LITERAL(CATALOG_PROCESS_NACOS));
+    }
     if (it->is_bound_to_host) {
         write_blob(&w, BYTES_LITERAL(CATALOG_PROCESS_BOUND));
     }
@@ -539,6 +561,19 @@ static bool has_process_to_publish(const struct supervised_instance *it)
            process != LIFECYCLE_GIVEN_UP;
 }
 
+/* After a restart of the server, only the previous record knows of an earlier registration. */
+static enum err detect_nacos(void *context, struct table_txn *txn)
+{
+    struct supervised_instance *it = context;
+    const struct supervisor *s = it->supervisor;
+    it->uses_nacos = it->uses_nacos || (manifest_is_second_edition(&it->manifest) &&
+                                        supervised_needs_listener(it, &s->deps.nacos));
+    return it->uses_nacos || it->published_hash != 0
+               ? ERR_OK
+               : catalog_process_uses_nacos(txn, node_config(s->controller.node)->id,
+                                            it->ports[0].number, it->id, &it->uses_nacos);
+}
+
 /* Writes the record of the process if it has changed, or if its lease must be renewed. */
 static void publish_process(struct supervised_instance *it, enum catalog_visibility visibility)
 {
@@ -555,7 +590,10 @@ static void publish_process(struct supervised_instance *it, enum catalog_visibil
     watch_registered_names(s);
     inspect_listeners(it);
     buf_init(&value, REGISTRATION_BYTES_MAX);
-    enum err err = encode_process(it, visibility, &value);
+    enum err err = node_peek(s->controller.edge, CATALOG_GROUP, detect_nacos, it);
+    if (err == ERR_OK) {
+        err = encode_process(it, visibility, &value);
+    }
     const uint64_t hash = hash_bytes(s->seed, buf_bytes(&value));
     if (err == ERR_OK && (hash != it->published_hash || now >= it->publish_at)) {
         err = discovery_publish_process(s->controller.node, it->ports[0].number, buf_bytes(&value));

@@ -102,9 +102,10 @@ static const char *validate_dependency(struct bytes text)
     }
     if (need.kind < ACCESS_NEED_REGISTER) {
         const bool has_kind = need.kind != ACCESS_NEED_SERVICE || bytes_find(text, ':') == text.len;
-        return has_kind ? validate_released_dependency(text)
-                        : "expected a service such as users, or queue:STREAM, subject:SUBJECT, "
-                          "key:PREFIX, znode:PATH, register:NAME or registry:PROTOCOL";
+        return has_kind
+                   ? validate_released_dependency(text)
+                   : "expected a service such as users, or queue:STREAM, subject:SUBJECT, "
+                     "key:PREFIX, znode:PATH, register:NAME, external:NAME or registry:PROTOCOL";
     }
     return text.len <= ACCESS_NEED_MAX ? access_need_validate(&need)
                                        : "an entry of \"needs\" must have at most 512 bytes";

@@ -25,6 +25,7 @@ static void suggest_own_name(const struct boundary *b, const struct project_clai
     static const char *const ADVICE[] = {[PROJECT_CLAIM_SERVICE] =
                                              "deploy this project's own first",
                                          [PROJECT_CLAIM_SIDECAR] = "name a service of this project",
+                                         [PROJECT_CLAIM_EXTERNAL] = "remove the entry",
                                          [PROJECT_CLAIM_REGISTER] = "choose another name",
                                          [PROJECT_CLAIM_SECRET] = "use a secret of this project",
                                          [PROJECT_CLAIM_VOLUME] = "use a volume of this project",
@@ -63,8 +64,7 @@ static enum err reject_unoffered(const struct boundary *b, const struct project_
     char advice[ERR_NOTE_MAX];
     char offer[ERR_NOTE_MAX] = "";
     suggest_own_name(b, wanted, advice);
-    if (wanted->name.len > 0 && wanted->kind != PROJECT_CLAIM_SIDECAR &&
-        wanted->kind != PROJECT_CLAIM_REGISTER) {
+    if (wanted->name.len > 0 && (is_service || wanted->kind > PROJECT_CLAIM_REGISTER)) {
         (void)snprintf(offer, sizeof(offer),
                        ", or add to the owner's file: offer: \"%s%s%.*s to %.*s\"", word,
                        is_service ? "" : ":", is_service ? 0 : (int)name.len,
@@ -239,7 +239,8 @@ static enum err check_claim(const struct boundary *b, const struct project_claim
         is_free = wanted->name.data == b->m->name.data ||
                   manifest_strip_project(b->m->project, wanted->name).len < wanted->name.len;
     }
-    if (!is_service && wanted->kind != PROJECT_CLAIM_PORT && !was_accepted(b, wanted)) {
+    if (!is_service && wanted->kind != PROJECT_CLAIM_PORT &&
+        wanted->kind != PROJECT_CLAIM_EXTERNAL && !was_accepted(b, wanted)) {
         TRY(check_other_users(b, wanted));
     }
     return b->is_confined && !is_free && project_claims_find_own(&b->claims, wanted) == NULL

@@ -16,7 +16,7 @@ static const char *const KIND_NAMES[] = {
     [PROJECT_CLAIM_VOLUME] = "volume",     [PROJECT_CLAIM_HOST] = "host",
     [PROJECT_CLAIM_PORT] = "publish",      [PROJECT_CLAIM_QUEUE] = "queue",
     [PROJECT_CLAIM_SUBJECT] = "subject",   [PROJECT_CLAIM_KEY] = "key",
-    [PROJECT_CLAIM_ZNODE] = "znode"};
+    [PROJECT_CLAIM_ZNODE] = "znode",       [PROJECT_CLAIM_EXTERNAL] = "external"};
 
 const char *project_claim_word(enum project_claim_kind kind)
 {
@@ -71,6 +71,7 @@ bool project_claim_of_need(struct bytes entry, const struct manifest *of,
     static const enum project_claim_kind KINDS[] = {[ACCESS_NEED_SERVICE] = PROJECT_CLAIM_SERVICE,
                                                     [ACCESS_NEED_QUEUE] = PROJECT_CLAIM_QUEUE,
                                                     [ACCESS_NEED_REGISTER] = PROJECT_CLAIM_REGISTER,
+                                                    [ACCESS_NEED_EXTERNAL] = PROJECT_CLAIM_EXTERNAL,
                                                     [ACCESS_NEED_SUBJECT] = PROJECT_CLAIM_SUBJECT,
                                                     [ACCESS_NEED_KEY] = PROJECT_CLAIM_KEY,
                                                     [ACCESS_NEED_ZNODE] = PROJECT_CLAIM_ZNODE};

@@ -7,6 +7,7 @@
 enum project_claim_kind {
     PROJECT_CLAIM_SERVICE, /* an entry of `needs` */
     PROJECT_CLAIM_SIDECAR,
+    PROJECT_CLAIM_EXTERNAL, /* a service that is not deployed; all projects may name it */
     PROJECT_CLAIM_REGISTER, /* the service's own name, or a `register:` entry */
     PROJECT_CLAIM_SECRET,
     PROJECT_CLAIM_VOLUME,

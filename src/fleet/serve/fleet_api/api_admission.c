@@ -283,6 +283,8 @@ static bool may_grant_need(const struct web_ask *request, const struct manifest 
     switch (need.kind) {
     case ACCESS_NEED_REGISTER:
         return web_may(request, ACCESS_SERVICE, level, need.name);
+    case ACCESS_NEED_EXTERNAL:
+        return web_may(request, ACCESS_SERVICE, ACCESS_READ, need.name);
     case ACCESS_NEED_SUBJECT:
         return fixed == need.name.len ? web_may(request, ACCESS_SUBJECT, level, need.name)
                                       : web_allows_whole_prefix(request, ACCESS_SUBJECT, level,
@@ -370,6 +372,11 @@ static enum err check_feature_level(const struct api_admission *self, uint32_t l
                             self->manifest.isolated     ? "\"isolated\", and so an environment"
                             : self->manifest.expand_env ? "${secret:PATH} in \"env\""
                                                         : manifest_find_newer_protocol(fields));
+    }
+    for (uint32_t i = 0; i < self->manifest.needs.count && level < LEVEL_SIXTH; i++) {
+        if (access_need_parse(self->manifest.needs.at[i].name).kind == ACCESS_NEED_EXTERNAL) {
+            return err_note_set(note, ERR_UNSUPPORTED, "external:NAME in \"needs\": " WEB_NOT_YET);
+        }
     }
     TRY(kind == FLEET_CMD_DEPLOY_FOURTH ? shape_check_level(&MANIFEST_SHAPE, fields, level, note)
                                         : ERR_OK);

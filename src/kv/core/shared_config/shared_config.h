@@ -234,6 +234,9 @@ typedef enum err shared_config_event_fn(void *context,
  * The events are borrowed from the transaction. */
 ERR_CHECKED enum err shared_config_each_event(struct table_txn *txn, struct bytes prefix,
                                               shared_config_event_fn *visit, void *context);
+/* Likewise, for the changes of one version. */
+ERR_CHECKED enum err shared_config_each_event_of(struct table_txn *txn, uint64_t version,
+                                                 shared_config_event_fn *visit, void *context);
 
 /* ---- releases -------------------------------------------------------------------------------- */
 

@@ -212,3 +212,12 @@ enum err shared_config_each_event(struct table_txn *txn, struct bytes prefix,
     struct event_visitor events = {prefix, visit, context};
     return table_each(txn, TABLE_SHARED, EVENTS, visit_event, &events);
 }
+
+enum err shared_config_each_event_of(struct table_txn *txn, uint64_t version,
+                                     shared_config_event_fn *visit, void *context)
+{
+    uint8_t head[EVENT_HEAD] = {EVENT_PREFIX};
+    struct event_visitor events = {BYTES_LITERAL(""), visit, context};
+    put_u64_be(head + 1, version);
+    return table_each(txn, TABLE_SHARED, bytes_of(head, sizeof(head)), visit_event, &events);
+}
