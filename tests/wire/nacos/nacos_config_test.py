@@ -179,9 +179,11 @@ def a_release_reaches_only_the_labelled_instances() -> None:
         publish(chosen, "released", "old")
         listen(chosen, {"released": md5("old")})
         flotilla("config", "release", FOLDER, "released=new", "--label", "first")
-        check(next_change(chosen, "released")["md5"] == md5("new"), "the release")
+        released = next_change(chosen, "released")
+        check((released["md5"], released["beta"]) == (md5("new"), True), released)
+        check(rig.ask(B.nacos, "GET", f"/nacos{CONFIGS}?group=G&dataId=released").headers["isBeta"] == "true", "HTTP's header")
         other = rig.ask(B.nacos, "GET", f"/nacos{CONFIGS}?group=G&dataId=released", source="127.0.0.8")
-        check((other.text(), other.headers["Content-MD5"]) == ("old", md5("old")), other.text())
+        check((other.text(), other.headers["Content-MD5"], other.headers.get("isBeta")) == ("old", md5("old"), None), other.text())
         flotilla("config", "withdraw", FOLDER)
         check(next_change(chosen, "released")["content"] == "old", "the withdrawal")
 

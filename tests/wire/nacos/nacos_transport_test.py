@@ -73,7 +73,7 @@ def unsupported_requests_name_the_feature() -> None:
                            ("LockOperationRequest", "locks"), ("QueryMcpServerRequest", "AI registry"), ("NoSuchRequest", "NoSuchRequest")):
             expect_error(client.request(kind), 302, text)
         check(grpc_failure(client, b"", "/Other/call").startswith("UNIMPLEMENTED"), "an unknown method")
-    for path, text in (("/v1/console/namespaces", "console API"), ("/v2/cs/config", "version 1"), ("/v1/auth/users", "users and roles"),
+    for path, text in (("/v1/console/namespaces", "console API"), ("/v2/cs/history", "routes that Nacos's clients use"), ("/v3/admin/cs/config", "admin API"), ("/v1/auth/users", "users and roles"),
                        ("/v1/core/cluster/nodes", "GET /nacos/v1/core/cluster/nodes")):
         expect_status(http(PORT, "GET", path), 501, text)
     rig.wait_until("the event", lambda: "nacos_request_unsupported" in CLUSTER.nodes[0].log())

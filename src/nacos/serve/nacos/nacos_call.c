@@ -39,8 +39,6 @@ static const struct {
     {"/console", "Nacos's console API is not supported; use Flotilla's console or command line"},
     {"/admin", "Nacos's admin API is not supported; use Flotilla's console or command line"},
     {"/auth/", "Nacos's users and roles are not supported; use flotilla token"},
-    {"/nacos/v2/", "only version 1 of Nacos's HTTP API is supported"},
-    {"/nacos/v3/", "only version 1 of Nacos's HTTP API is supported"},
 };
 
 struct bytes nacos_param(const struct nacos_call *call, const char *name)
@@ -101,8 +99,59 @@ static void begin_result(struct nacos_call *call, unsigned error_code, struct js
     }
 }
 
+static const char *result_message(enum nacos_result code)
+{
+    switch (code) {
+    case NACOS_RESULT_OK:
+        return "success";
+    case NACOS_RESULT_DENIED:
+        return "access denied";
+    case NACOS_RESULT_INVALID_PARAM:
+        return "parameter validate error";
+    case NACOS_RESULT_NOT_FOUND:
+        return "resource not found";
+    case NACOS_RESULT_CONFLICT:
+        return "resource conflict";
+    case NACOS_RESULT_NO_INSTANCE:
+        return "instance not found";
+    case NACOS_RESULT_NO_SERVICE:
+        return "service not exist";
+    case NACOS_RESULT_SERVER_ERROR:
+        break;
+    }
+    return "server error";
+}
+
+static enum nacos_result result_of_status(uint16_t status)
+{
+    return status == NACOS_NO_RIGHT      ? NACOS_RESULT_DENIED
+           : status == NACOS_NOT_FOUND   ? NACOS_RESULT_NOT_FOUND
+           : status == NACOS_CONFLICT    ? NACOS_RESULT_CONFLICT
+           : status < NACOS_SERVER_ERROR ? NACOS_RESULT_INVALID_PARAM
+                                         : NACOS_RESULT_SERVER_ERROR;
+}
+
+void nacos_result_begin(struct nacos_call *call, enum nacos_result code, struct json_out *ret_out)
+{
+    begin_result(call, 0, ret_out);
+    json_out_field_u64(ret_out, "code", code);
+    json_out_field_str(ret_out, "message", result_message(code));
+    json_out_key(ret_out, "data");
+}
+
+void nacos_result_send(struct nacos_call *call, struct json_out *out)
+{
+    json_out_object_end(out);
+    web_answer_json(&call->ask, out, NULL, 0);
+}
+
 void nacos_response_begin(struct nacos_call *call, struct json_out *ret_out)
 {
+    if (call->open_api != 0) {
+        nacos_result_begin(call, NACOS_RESULT_OK, ret_out);
+        json_out_object(ret_out);
+        return;
+    }
     begin_result(call, 0, ret_out);
 }
 
@@ -110,6 +159,10 @@ void nacos_response_send(struct nacos_call *call, struct json_out *out)
 {
     struct http_request *request = call->ask.http;
     json_out_object_end(out);
+    if (call->open_api != 0) {
+        nacos_result_send(call, out);
+        return;
+    }
     if (!call->is_grpc || out->err != ERR_OK) {
         web_answer_json(&call->ask, out, NULL, 0);
         return;
@@ -121,11 +174,21 @@ void nacos_response_send(struct nacos_call *call, struct json_out *out)
 
 void nacos_respond_ok(struct nacos_call *call, const char *http_text)
 {
+    struct json_out out;
+    if (call->open_api != 0) {
+        nacos_result_begin(call, NACOS_RESULT_OK, &out);
+        if (strcmp(http_text, "true") == 0) {
+            json_out_bool(&out, true);
+        } else {
+            json_out_str(&out, http_text);
+        }
+        nacos_result_send(call, &out);
+        return;
+    }
     if (!call->is_grpc) {
         web_answer_text(&call->ask, 200, "text/plain; charset=utf-8", http_text);
         return;
     }
-    struct json_out out;
     nacos_response_begin(call, &out);
     nacos_response_send(call, &out);
 }
@@ -140,11 +203,19 @@ static const char *write_error(struct http_request *request, uint16_t status, co
         text = "no token has this secret: " NACOS_LOGIN_HINT;
     }
     metric_add(&nacos->stats.errors, call == NULL || call->code != NACOS_CONFIG_NOT_FOUND);
+    struct json_out out;
+    if (call != NULL && call->open_api != 0) {
+        nacos_result_begin(
+            call, call->result != NACOS_RESULT_OK ? call->result : result_of_status(status), &out);
+        json_out_str(&out, text);
+        json_out_object_end(&out);
+        CHECK(out.err == ERR_OK);
+        return "application/json";
+    }
     if (call == NULL || !call->is_grpc) {
         CHECK_OK(buf_append(request->out, bytes_of_str(text)));
         return "text/plain; charset=utf-8";
     }
-    struct json_out out;
     begin_result(call, call->code != 0 ? (unsigned)call->code : status, &out);
     json_out_field_str(&out, "message", text);
     json_out_object_end(&out);
@@ -206,7 +277,7 @@ static void reject_unsupported(struct nacos_call *call, struct bytes name)
 {
     const char *cause = call->is_grpc ? "Flotilla does not serve this type of Nacos request"
                                       : "Flotilla serves only the routes that Nacos's clients use, "
-                                        "under /nacos/v1";
+                                        "under /nacos/v1, /nacos/v2 and /nacos/v3/client";
     name = text_truncate(name, NAME_SHOWN_MAX);
     for (size_t i = COUNT_OF(LEFT_OUT); i-- > 0;) {
         if (memmem(name.data, name.len, LEFT_OUT[i].marker, strlen(LEFT_OUT[i].marker)) != NULL) {
@@ -308,6 +379,9 @@ static bool read_http_call(struct nacos_call *call)
         reject_unsupported(call, bytes_of_str(name));
         return false;
     }
+    call->open_api = bytes_has_prefix(request->path, BYTES_LITERAL("/nacos/v2/"))          ? 2
+                     : bytes_has_prefix(request->path, BYTES_LITERAL("/nacos/v3/client/")) ? 3
+                                                                                           : 0;
     const struct bytes type = nacos_header(call, "Content-Type");
     if (request->body.len > 0 &&
         (bytes_has_prefix(type, BYTES_LITERAL("multipart/")) || request->body.data[0] == '{')) {

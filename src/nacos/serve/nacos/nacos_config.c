@@ -63,6 +63,7 @@ enum err nacos_config_get(const struct nacos_call *call, struct table_txn *txn, 
         return err_ignore(err, ERR_NOT_FOUND);
     }
     TRY(shared_config_view_get(txn, &query, &view));
+    const uint8_t *stored = record.value.data;
     shared_config_view_key(&view, key, &record);
     /* After a restore, a released value and the stored one have the same index. */
     const uint64_t hash = hash_bytes(config->seed, key) + view.count;
@@ -72,7 +73,8 @@ enum err nacos_config_get(const struct nacos_call *call, struct table_txn *txn, 
         TRY(nacos_document_md5(record.value, digest.md5));
         *cached = (struct nacos_cached_digest){hash, record.modify_index, digest};
     }
-    *ret_document = (struct nacos_document){true, record, cached->digest};
+    *ret_document =
+        (struct nacos_document){true, record, cached->digest, record.value.data != stored};
     return ERR_OK;
 }
 
@@ -102,9 +104,17 @@ static bool admit_document(struct nacos_call *call, enum access_level need,
                            struct nacos_wanted *ret_wanted)
 {
     struct err_note note = {{0}};
-    *ret_wanted =
-        (struct nacos_wanted){.name = {nacos_param(call, "tenant"), nacos_param(call, "group"),
-                                       nacos_param(call, "dataId")}};
+    *ret_wanted = (struct nacos_wanted){
+        .name = {nacos_param(call, call->open_api != 0 ? "namespaceId" : "tenant"),
+                 nacos_param(call, call->open_api == 3 ? "groupName" : "group"),
+                 nacos_param(call, "dataId")}};
+    /* Ignoring this would read or write the document of another namespace. */
+    if (call->open_api != 0 && ret_wanted->name.tenant.len == 0 &&
+        nacos_param(call, "tenant").len > 0) {
+        nacos_fail(call, NACOS_INVALID_PARAM,
+                   "this version of the API has namespaceId in place of tenant");
+        return false;
+    }
     if (get_option(call, "tag").len > 0 || get_option(call, "betaIps").len > 0 ||
         get_option(call, "grayName").len > 0 || bytes_eq_str(nacos_param(call, "beta"), "true")) {
         nacos_fail(call, NACOS_NOT_IMPLEMENTED, NO_BETA);
@@ -117,6 +127,68 @@ static bool admit_document(struct nacos_call *call, enum access_level need,
     return !web_refuse_access(&call->ask, ACCESS_KEY, need, ret_wanted->key);
 }
 
+/* ---- the times of changes -------------------------------------------------------------------- */
+
+struct change_time {
+    struct map_node by_hash;
+    clk_ms time_ms;
+};
+
+static bool has_hash(const struct map_node *node, const void *hash)
+{
+    return node->hash == *(const uint64_t *)hash;
+}
+
+static struct change_time *find_time(const struct nacos_config *config, uint64_t hash)
+{
+    struct map_node *node = map_find(&config->times, hash, has_hash, &hash);
+    return node != NULL ? CONTAINER_OF(node, struct change_time, by_hash) : NULL;
+}
+
+static enum err record_time(void *context, const struct shared_config_history_entry *event)
+{
+    struct nacos_config *config = context;
+    const uint64_t hash = hash_bytes(config->seed, event->key);
+    struct change_time *entry = find_time(config, hash);
+    if (entry == NULL) {
+        entry = mem_alloc(sizeof(*entry));
+        map_insert(&config->times, &entry->by_hash, hash);
+    }
+    entry->time_ms = event->time_ms;
+    return ERR_OK;
+}
+
+void nacos_config_forget_times(struct nacos_config *config)
+{
+    for (struct map_node *next = map_next(&config->times, NULL); next != NULL;) {
+        struct change_time *entry = CONTAINER_OF(next, struct change_time, by_hash);
+        next = map_next(&config->times, next);
+        map_remove(&config->times, &entry->by_hash);
+        mem_free(entry);
+    }
+    config->times_version = 0;
+}
+
+/* A key has no time, and the history is sorted by version, so each call reads the versions that are
+ * new. The time is 0 if the history no longer has the change. */
+static enum err read_change_time(struct nacos_config *config, struct table_txn *txn,
+                                 struct bytes key, clk_ms *ret_time_ms)
+{
+    struct shared_config_history history;
+    TRY(shared_config_history_get(txn, &history));
+    if (config->times.count > 2 * (size_t)SHARED_CONFIG_HISTORY_ROWS) {
+        nacos_config_forget_times(config);
+    }
+    for (uint64_t version = max_u64(config->times_version + 1, history.floor);
+         version <= history.last; version++) {
+        TRY(shared_config_each_event_of(txn, version, record_time, config));
+        config->times_version = version;
+    }
+    const struct change_time *entry = find_time(config, hash_bytes(config->seed, key));
+    *ret_time_ms = entry != NULL ? entry->time_ms : 0;
+    return ERR_OK;
+}
+
 /* ---- queries --------------------------------------------------------------------------------- */
 
 /* Allocated by web_op_new. */
@@ -126,29 +198,51 @@ struct document_query {
 };
 
 static void send_document(struct nacos_call *call, struct bytes key,
-                          const struct nacos_document *document)
+                          const struct nacos_document *document, clk_ms modified_ms)
 {
     const char *type = nacos_document_type(key, document->record.flags);
-    if (!call->is_grpc) {
+    struct json_out out;
+    if (call->open_api == 2) {
+        nacos_result_begin(call, NACOS_RESULT_OK, &out);
+        json_out_bytes(&out, document->record.value);
+        nacos_result_send(call, &out);
+        return;
+    }
+    if (!call->is_grpc && call->open_api == 0) {
         const struct http_field fields[] = {
             {BYTES_LITERAL("Content-MD5"), bytes_of_str(document->digest.md5)},
             {BYTES_LITERAL("Config-Type"), bytes_of_str(type)},
-            {BYTES_LITERAL("Cache-Control"), BYTES_LITERAL("no-cache,no-store")}};
-        http_respond(call->ask.http, &(struct http_answer){
-                                         .status = 200,
-                                         .content_type = BYTES_LITERAL("text/plain;charset=UTF-8"),
-                                         .fields = fields,
-                                         .field_count = COUNT_OF(fields),
-                                         .body = document->record.value});
+            {BYTES_LITERAL("Cache-Control"), BYTES_LITERAL("no-cache,no-store")},
+            {BYTES_LITERAL("isBeta"), BYTES_LITERAL("true")}};
+        http_respond(
+            call->ask.http,
+            &(struct http_answer){.status = 200,
+                                  .content_type = BYTES_LITERAL("text/plain;charset=UTF-8"),
+                                  .fields = fields,
+                                  .field_count = COUNT_OF(fields) - (document->is_beta ? 0 : 1),
+                                  .body = document->record.value});
         return;
     }
-    struct json_out out;
     nacos_response_begin(call, &out);
     json_out_field_bytes(&out, "content", document->record.value);
     json_out_field_str(&out, "contentType", type);
     json_out_field_str(&out, "md5", document->digest.md5);
     json_out_field_str(&out, "encryptedDataKey", "");
+    json_out_field_u64(&out, "lastModified", modified_ms);
+    json_out_field_bool(&out, "beta", document->is_beta);
     nacos_response_send(call, &out);
+}
+
+static void send_not_found(struct nacos_call *call)
+{
+    struct json_out out;
+    if (call->open_api == 3) { /* Nacos sends this error with status 200 */
+        nacos_result_begin(call, NACOS_RESULT_NOT_FOUND, &out);
+        json_out_null(&out);
+        nacos_result_send(call, &out);
+    } else {
+        nacos_fail(call, NACOS_CONFIG_NOT_FOUND, "config data not exist");
+    }
 }
 
 static void respond_to_query(struct web_read *read, const struct node_snapshot *snapshot,
@@ -158,8 +252,12 @@ static void respond_to_query(struct web_read *read, const struct node_snapshot *
     struct nacos_call *call = nacos_call_of(read->op.request);
     const bool is_local = read->consistency == NODE_STALE;
     struct nacos_document document;
+    clk_ms modified_ms = 0;
     enum err err = nacos_config_get(call, snapshot->txn, wanted->key, &document);
     (void)index;
+    if (err == ERR_OK) {
+        err = read_change_time(call->nacos->config, snapshot->txn, wanted->key, &modified_ms);
+    }
     /* A client deletes its own copy of a missing document. During an election, the local copy may
      * lack a write that the client has just made through another node. */
     if (err == ERR_OK && is_local &&
@@ -174,12 +272,12 @@ static void respond_to_query(struct web_read *read, const struct node_snapshot *
         nacos_config_mark_read(call, wanted, snapshot->index);
     }
     if (!document.exists) {
-        nacos_fail(call, NACOS_CONFIG_NOT_FOUND, "config data not exist");
+        send_not_found(call);
     } else if (!document.digest.is_text) {
         nacos_fail(call, NACOS_SERVER_ERROR, "the value of the key %.*s is not UTF-8; convert it",
                    BYTES_PRINT(wanted->key));
     } else {
-        send_document(call, wanted->key, &document);
+        send_document(call, wanted->key, &document, modified_ms);
     }
 }
 
@@ -195,7 +293,7 @@ static void query_document(struct nacos_call *call)
             return;
         }
     }
-    if (!call->is_grpc && nacos_param(call, "search").len > 0) {
+    if (!call->is_grpc && call->open_api == 0 && nacos_param(call, "search").len > 0) {
         nacos_config_search(call);
         return;
     }
@@ -303,7 +401,7 @@ static bool reject_content(struct nacos_call *call, struct bytes content)
 /* These are labels for Nacos's console. A client must not fail because of them. */
 static void warn_of_labels(const struct nacos_call *call, struct bytes key)
 {
-    static const char *const LABELS[] = {"appName", "desc", "config_tags"};
+    static const char *const LABELS[] = {"appName", "desc", "config_tags", "configTags"};
     BUF_LOCAL(text, 2 * (size_t)KV_KEY_MAX);
     for (size_t i = 0; i < COUNT_OF(LABELS); i++) {
         if (get_option(call, LABELS[i]).len > 0) {
@@ -364,6 +462,10 @@ static const struct nacos_handler HANDLERS[] = {
     {"ConfigRemoveRequest", "ConfigRemoveResponse", CONFIGS, WEB_DELETE, ACCESS_KEY, WEB_ASKS, remove_document},
     {"ConfigBatchListenRequest", "ConfigChangeBatchListenResponse", NULL, WEB_GET, ACCESS_KEY, WEB_ASKS, nacos_config_listen},
     {NULL, NULL, CONFIGS "/listener", WEB_POST, ACCESS_KEY, WEB_LISTS, nacos_config_poll},
+    {NULL, NULL, "/nacos/v2/cs/config", WEB_GET, ACCESS_KEY, WEB_ASKS, query_document},
+    {NULL, NULL, "/nacos/v2/cs/config", WEB_POST, ACCESS_KEY, WEB_ASKS, publish_document},
+    {NULL, NULL, "/nacos/v2/cs/config", WEB_DELETE, ACCESS_KEY, WEB_ASKS, remove_document},
+    {NULL, NULL, "/nacos/v3/client/cs/config", WEB_GET, ACCESS_KEY, WEB_ASKS, query_document},
 };
 /* clang-format on */
 
@@ -384,6 +486,8 @@ struct nacos_config *nacos_config_open(struct nacos *nacos)
 void nacos_config_close(struct nacos_config *config)
 {
     nacos_config_listeners_close(config);
+    nacos_config_forget_times(config);
+    map_done(&config->times);
     buf_done(&config->key);
     mem_free(config);
 }

@@ -129,8 +129,9 @@ static void on_release_changed(struct node_watch *watch, const struct apply_chan
 
 static void on_node_event(struct node_listener *events, enum node_event event)
 {
-    const struct nacos_config *config = CONTAINER_OF(events, struct nacos_config, events);
+    struct nacos_config *config = CONTAINER_OF(events, struct nacos_config, events);
     if (event == NODE_EVENT_LAGGED) {
+        nacos_config_forget_times(config); /* a restore may have replaced the history */
         MAP_FOREACH (node, &config->listeners) {
             notify(CONTAINER_OF(node, struct config_listener, in_map), 0);
         }

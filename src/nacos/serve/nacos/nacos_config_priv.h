@@ -34,6 +34,10 @@ struct nacos_config {
         struct nacos_digest digest;
     } digests[NACOS_DIGEST_SLOTS];
 
+    /* When each key was last changed, from the history up to `times_version`. */
+    struct map times;
+    uint64_t times_version;
+
     /* The remaining fields belong to nacos_config_listen.c. */
     struct map listeners;
     struct list unread; /* listeners that have not read a change yet, by `remind_at` */
@@ -47,6 +51,7 @@ struct nacos_document {
     bool exists;
     struct kv_record record;
     struct nacos_digest digest;
+    bool is_beta; /* a configuration release gives this client another value */
 };
 
 /* A document that a call names. The slices are valid until the call has ended. */
@@ -66,6 +71,8 @@ ERR_CHECKED enum err nacos_config_resolve(const struct nacos_call *call,
 /* Reads a document, with the value of a configuration release if that selects the caller. */
 ERR_CHECKED enum err nacos_config_get(const struct nacos_call *call, struct table_txn *txn,
                                       struct bytes key, struct nacos_document *ret_document);
+/* Forgets the times of changes, which are read from the history again when they are needed. */
+void nacos_config_forget_times(struct nacos_config *config);
 /* True if a client whose copy has this MD5 must read the document. `is_local` says that the read
  * was not confirmed by a quorum, so the client's copy may be the newer one. */
 bool nacos_config_differs(const struct nacos_document *document, struct bytes md5, bool is_local);

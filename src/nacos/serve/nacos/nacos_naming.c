@@ -1,6 +1,7 @@
 /* Lists the handlers of Nacos's service discovery, resolves the service that a call names, and
  * lists the services. */
 #include "access/access_isolation.h"
+#include "access/access_needs.h"
 #include "http/http_request_conn.h"
 #include "log/log.h"
 #include "mem/mem.h"
@@ -39,8 +40,9 @@ static const struct access_holder *find_calling_service(const struct nacos_call 
 }
 
 /* Completes a target whose `name` is set. `who` is the deployed service that calls, or NULL. Its
- * needs name services without a namespace or a group, and cannot list Dubbo's interfaces, so an
- * isolated project has its own interfaces. Returns ERR_FULL if the name is too long. */
+ * needs name services without a namespace or a group, and do not list Dubbo's interfaces, so an
+ * isolated project has its own interfaces, except for those that it reads through an `external:`
+ * entry. Returns ERR_FULL if the name is too long. */
 static enum err resolve_target(const struct access_holder *who, enum access_level need,
                                struct nacos_target *target)
 {
@@ -49,7 +51,9 @@ static enum err resolve_target(const struct access_holder *who, enum access_leve
     struct nacos_name stored = target->name;
     const bool is_dubbo = nacos_name_is_dubbo(stored.service);
     stored.service = access_cluster_name(who, stored.service);
-    if (is_dubbo && access_is_isolated(who)) {
+    if (is_dubbo && access_is_isolated(who) &&
+        !(need == ACCESS_READ &&
+          access_needs_have(who->needs, ACCESS_NEED_EXTERNAL, stored.service))) {
         stored.project = who->member->project;
     }
     TRY(nacos_name_encode(&stored, &text));
@@ -98,6 +102,7 @@ bool nacos_target_read(struct nacos_call *call, enum access_level need, struct b
 struct service_search {
     const struct nacos_call *call;
     const struct access_holder *who;
+    struct table_txn *txn;
     struct nacos_name wanted;
     struct bytes previous; /* the service name of the previous instance */
     json_t *names;         /* an object whose keys are the names found */
@@ -112,6 +117,15 @@ static enum err collect_service_name(void *context, const struct registry_instan
     struct bytes service = instance->service;
     if (bytes_eq(service, search->previous)) {
         return ERR_OK;
+    }
+    if (instance->origin == REGISTRY_ORIGIN_FLEET) {
+        struct registry_instance shown = *instance;
+        bool is_listed = false;
+        TRY(catalog_apply_view(search->txn, &(struct catalog_ask){.by = REGISTRY_ORIGIN_NACOS},
+                               &shown, &is_listed));
+        if (!is_listed) {
+            return ERR_OK;
+        }
     }
     search->previous = service;
     if (instance->origin == REGISTRY_ORIGIN_EUREKA) { /* its clients write names in upper case */
@@ -134,7 +148,9 @@ static enum err collect_service_name(void *context, const struct registry_instan
 
 static enum err collect_service_names(void *context, struct table_txn *txn)
 {
-    return registry_definitions(txn, collect_service_name, context);
+    struct service_search *search = context;
+    search->txn = txn;
+    return registry_definitions(txn, collect_service_name, search);
 }
 
 /* Dubbo requests page 0, which Nacos treats as the first. */
@@ -143,7 +159,9 @@ static bool read_page(const struct nacos_call *call, uint64_t *ret_first, uint64
     uint64_t page = 0;
     uint64_t size = 0;
     if (text_parse_u64(param_or(call, "pageNo", BYTES_LITERAL("1")), &page) != ERR_OK ||
-        text_parse_u64(param_or(call, "pageSize", BYTES_LITERAL("2147483647")), &size) != ERR_OK) {
+        text_parse_u64(
+            param_or(call, "pageSize", bytes_of_str(call->open_api != 0 ? "20" : "2147483647")),
+            &size) != ERR_OK) {
         return false;
     }
     *ret_size = min_u64(size, INT32_MAX);
@@ -158,7 +176,9 @@ static void send_service_names(struct nacos_call *call, json_t *names, uint64_t 
     uint64_t at = 0;
     nacos_response_begin(call, &out);
     json_out_field_u64(&out, "count", json_object_size(names));
-    json_out_field_array(&out, call->is_grpc ? "serviceNames" : "doms");
+    json_out_field_array(&out, call->is_grpc         ? "serviceNames"
+                               : call->open_api != 0 ? "services"
+                                                     : "doms");
     for (void *item = json_object_iter(names); item != NULL && at < first + size;
          item = json_object_iter_next(names, item)) {
         if (at++ >= first) {
@@ -226,6 +246,19 @@ static const struct nacos_handler HANDLERS[] = {
     {NULL, NULL, "/nacos/v1/ns/instance", WEB_DELETE, ACCESS_SERVICE, WEB_ASKS, nacos_handle_http_deregister},
     {NULL, NULL, "/nacos/v1/ns/instance/beat", WEB_PUT, ACCESS_SERVICE, WEB_ASKS, nacos_handle_http_heartbeat},
     {NULL, NULL, "/nacos/v1/ns/operator/metrics", WEB_GET, ACCESS_SERVICE, WEB_LISTS, handle_server_status},
+    {NULL, NULL, "/nacos/v1/ns/service", WEB_GET, ACCESS_SERVICE, WEB_ASKS, nacos_handle_http_get_service},
+    {NULL, NULL, "/nacos/v2/ns/instance", WEB_GET, ACCESS_SERVICE, WEB_ASKS, nacos_handle_http_get_instance},
+    {NULL, NULL, "/nacos/v2/ns/instance", WEB_POST, ACCESS_SERVICE, WEB_ASKS, nacos_handle_http_register},
+    {NULL, NULL, "/nacos/v2/ns/instance", WEB_PUT, ACCESS_SERVICE, WEB_ASKS, nacos_handle_http_update},
+    {NULL, NULL, "/nacos/v2/ns/instance", WEB_DELETE, ACCESS_SERVICE, WEB_ASKS, nacos_handle_http_deregister},
+    {NULL, NULL, "/nacos/v2/ns/instance/beat", WEB_PUT, ACCESS_SERVICE, WEB_ASKS, nacos_handle_http_heartbeat},
+    {NULL, NULL, "/nacos/v2/ns/instance/list", WEB_GET, ACCESS_SERVICE, WEB_ASKS, nacos_handle_query},
+    {NULL, NULL, "/nacos/v2/ns/service", WEB_GET, ACCESS_SERVICE, WEB_ASKS, nacos_handle_http_get_service},
+    {NULL, NULL, "/nacos/v2/ns/service/list", WEB_GET, ACCESS_SERVICE, WEB_LISTS, handle_service_list},
+    {NULL, NULL, "/nacos/v2/ns/operator/metrics", WEB_GET, ACCESS_SERVICE, WEB_LISTS, handle_server_status},
+    {NULL, NULL, "/nacos/v3/client/ns/instance", WEB_POST, ACCESS_SERVICE, WEB_ASKS, nacos_handle_http_register},
+    {NULL, NULL, "/nacos/v3/client/ns/instance", WEB_DELETE, ACCESS_SERVICE, WEB_ASKS, nacos_handle_http_deregister},
+    {NULL, NULL, "/nacos/v3/client/ns/instance/list", WEB_GET, ACCESS_SERVICE, WEB_ASKS, nacos_handle_query},
 };
 /* clang-format on */
 

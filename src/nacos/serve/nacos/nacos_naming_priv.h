@@ -161,6 +161,7 @@ void nacos_render_service_fields(struct json_out *out, struct nacos_list *list, 
 /* Writes an array whose only instance is the list's last one, disabled and unhealthy. */
 void nacos_render_departed_host(struct json_out *out, const struct nacos_list *list);
 void nacos_handle_http_get_instance(struct nacos_call *call);
+void nacos_handle_http_get_service(struct nacos_call *call);
 
 /* ---- nacos_naming_read.c --------------------------------------------------------------------- */
 

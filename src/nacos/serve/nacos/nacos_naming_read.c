@@ -32,6 +32,12 @@ static struct bytes hosts_of(const struct nacos_list *list)
 static void send_list(struct nacos_call *call, struct nacos_list *list, struct bytes hosts)
 {
     struct json_out out;
+    if (call->open_api == 3) {
+        nacos_result_begin(call, NACOS_RESULT_OK, &out);
+        json_out_raw(&out, hosts);
+        nacos_result_send(call, &out);
+        return;
+    }
     nacos_response_begin(call, &out);
     if (call->is_grpc) {
         json_out_field_object(&out, "serviceInfo");
@@ -73,8 +79,10 @@ void nacos_handle_query(struct nacos_call *call)
         nacos_fail(call, NACOS_INVALID_PARAM, "%s", note.text);
         return;
     }
-    struct nacos_list *list =
-        nacos_list_read(call, &target, nacos_param(call, call->is_grpc ? "cluster" : "clusters"));
+    const char *clusters = call->is_grpc         ? "cluster"
+                           : call->open_api != 0 ? "clusterName"
+                                                 : "clusters";
+    struct nacos_list *list = nacos_list_read(call, &target, nacos_param(call, clusters));
     if (list == NULL) {
         return;
     }

@@ -222,9 +222,102 @@ void nacos_handle_http_get_instance(struct nacos_call *call)
     }
     const enum err err = node_peek(call->nacos->web.edge, CATALOG_GROUP, find_host, &search);
     if (err == ERR_OK) {
+        call->result = NACOS_RESULT_NO_INSTANCE;
         nacos_fail(call, NACOS_NOT_FOUND, "the service has no instance %.*s:%u in this cluster",
                    BYTES_PRINT(search.wanted.ip), search.wanted.port);
     } else if (err != ERR_EXISTS) {
         web_refuse(call->ask.frontend, call->ask.http, err, NULL);
     }
+}
+
+/* ---- one service ----------------------------------------------------------------------------- */
+
+struct service_query {
+    struct table_txn *txn;
+    struct nacos_target target;
+    json_t *clusters; /* an object whose keys are the names found */
+    bool is_ephemeral;
+};
+
+static enum err add_cluster(void *context, const struct registry_instance *instance,
+                            enum registry_status status)
+{
+    struct service_query *query = context;
+    struct nacos_instance host;
+    const enum err err = describe_host(query->txn, query->target.service, instance, status, &host);
+    if (err == ERR_OK) {
+        query->is_ephemeral = query->is_ephemeral && host.is_ephemeral;
+        check_allocated(json_object_setn_new_nocheck(query->clusters,
+                                                     (const char *)host.cluster.data,
+                                                     host.cluster.len, json_null()) == 0);
+    }
+    return err_ignore(err, ERR_NOT_FOUND);
+}
+
+static enum err find_clusters(void *context, struct table_txn *txn)
+{
+    struct service_query *query = context;
+    query->txn = txn;
+    return catalog_instances(txn,
+                             &(struct catalog_ask){query->target.service, REGISTRY_ORIGIN_NACOS,
+                                                   add_cluster, query, CATALOG_FOR_CLIENTS});
+}
+
+/* Flotilla stores nothing about a service, so all settings have Nacos's defaults. */
+static void send_service(struct nacos_call *call, const struct service_query *query)
+{
+    const struct nacos_name *name = &query->target.name;
+    const bool is_map = call->open_api != 0;
+    struct json_out out;
+    nacos_response_begin(call, &out);
+    json_out_field_bytes(&out, is_map ? "namespace" : "namespaceId", name->namespace);
+    json_out_field_bytes(&out, "groupName", name->group);
+    json_out_field_bytes(&out, is_map ? "serviceName" : "name", name->service);
+    json_out_field_raw(&out, "protectThreshold", BYTES_LITERAL("0.0"));
+    json_out_field_raw(&out, "metadata", BYTES_LITERAL("{}"));
+    json_out_field_raw(&out, "selector",
+                       BYTES_LITERAL("{\"type\":\"none\",\"contextType\":\"NONE\"}"));
+    if (is_map) {
+        json_out_field_bool(&out, "ephemeral", query->is_ephemeral);
+        json_out_field_object(&out, "clusterMap");
+    } else {
+        json_out_field_array(&out, "clusters");
+    }
+    for (void *at = json_object_iter(query->clusters); at != NULL;
+         at = json_object_iter_next(query->clusters, at)) {
+        if (is_map) {
+            json_out_key_bytes(&out, bytes_of_str(json_object_iter_key(at)));
+        }
+        json_out_object(&out);
+        json_out_field_str(&out, is_map ? "clusterName" : "name", json_object_iter_key(at));
+        json_out_field_raw(&out, "healthChecker", BYTES_LITERAL("{\"type\":\"TCP\"}"));
+        json_out_field_raw(&out, "metadata", BYTES_LITERAL("{}"));
+        json_out_object_end(&out);
+    }
+    (is_map ? json_out_object_end : json_out_array_end)(&out);
+    nacos_response_send(call, &out);
+}
+
+void nacos_handle_http_get_service(struct nacos_call *call)
+{
+    struct service_query query = {.is_ephemeral = true};
+    const struct nacos_name *name = &query.target.name;
+    if (!nacos_target_read(call, ACCESS_READ, BYTES_LITERAL(""), &query.target)) {
+        return;
+    }
+    query.clusters = json_object();
+    const enum err err = node_peek(call->nacos->web.edge, CATALOG_GROUP, find_clusters, &query);
+    if (err != ERR_OK) {
+        web_refuse(call->ask.frontend, call->ask.http, err, NULL);
+    } else if (json_object_size(query.clusters) > 0) {
+        send_service(call, &query);
+    } else {
+        /* Clients match on Nacos's status and on the first words. */
+        call->result = NACOS_RESULT_NO_SERVICE;
+        nacos_fail(call, NACOS_INVALID_PARAM,
+                   "service not found, namespace: %.*s, serviceName: %.*s@@%.*s",
+                   BYTES_PRINT(name->namespace), BYTES_PRINT(name->group),
+                   BYTES_PRINT(name->service));
+    }
+    json_decref(query.clusters);
 }

@@ -58,6 +58,17 @@ struct instance_write {
 static void send_heartbeat_response(struct nacos_call *call, uint64_t code, uint64_t interval_ms)
 {
     struct json_out out;
+    if (call->open_api == 3 && code == HEARTBEAT_OK) {
+        nacos_respond_ok(call, "ok");
+        return;
+    }
+    if (call->open_api == 3) {
+        nacos_result_begin(call, NACOS_RESULT_NO_INSTANCE, &out);
+        json_out_null(&out);
+        nacos_result_send(call, &out);
+        return;
+    }
+    call->open_api = 0; /* version 2 responds to a heartbeat as version 1 does */
     nacos_response_begin(call, &out);
     json_out_field_u64(&out, "code", code);
     json_out_field_u64(&out, "clientBeatInterval", interval_ms);
@@ -446,7 +457,14 @@ static void handle_http_instance(struct nacos_call *call, node_peek_fn *make_pla
 
 void nacos_handle_http_register(struct nacos_call *call)
 {
-    handle_http_instance(call, plan_registration);
+    struct err_note note;
+    bool is_heartbeat = false;
+    if (call->open_api == 3 &&
+        nacos_input_bool(&call->params, "heartBeat", &is_heartbeat, &note) != ERR_OK) {
+        nacos_fail(call, NACOS_INVALID_PARAM, "%s", note.text);
+        return;
+    }
+    handle_http_instance(call, is_heartbeat ? plan_heartbeat : plan_registration);
 }
 
 void nacos_handle_http_update(struct nacos_call *call)

@@ -42,6 +42,18 @@ enum nacos_code {
     NACOS_OVER_THRESHOLD = 503
 };
 
+/* The codes of versions 2 and 3 of the HTTP API (ErrorCode in Nacos). */
+enum nacos_result {
+    NACOS_RESULT_OK = 0,
+    NACOS_RESULT_DENIED = 10001,
+    NACOS_RESULT_INVALID_PARAM = 20002,
+    NACOS_RESULT_NOT_FOUND = 20004,
+    NACOS_RESULT_CONFLICT = 20005,
+    NACOS_RESULT_NO_INSTANCE = 21003,
+    NACOS_RESULT_NO_SERVICE = 21008,
+    NACOS_RESULT_SERVER_ERROR = 30000
+};
+
 struct nacos_stats {
     struct metric_counter requests;
     struct metric_counter errors;
@@ -102,6 +114,10 @@ struct nacos_call {
     struct nacos *nacos;
     const struct nacos_handler *handler;
     bool is_grpc;
+    /* 2 or 3 for those versions of the HTTP API, whose responses are {code, message, data}, and
+     * otherwise 0. */
+    unsigned open_api;
+    enum nacos_result result; /* replaces the code that nacos_fail derives for those versions */
     /* The JSON object of a gRPC call. NULL for HTTP. Use it only during `handle`. */
     const json_t *json;
 
@@ -131,13 +147,16 @@ struct bytes nacos_header(const struct nacos_call *call, const char *name);
 /* Logs, at a limited rate, that the call or a part of it is not supported. */
 void nacos_warn_unsupported(const struct nacos_call *call, struct bytes request);
 
-/* Each of the following functions, except nacos_response_begin, ends the call. */
+/* Each of the following functions, except the two that begin a response, ends the call. */
 
 /* Starts a successful JSON response and opens its top-level object. On gRPC, the object already has
- * resultCode, errorCode and requestId. */
+ * resultCode, errorCode and requestId. With `open_api`, the object is the response's `data`. */
 void nacos_response_begin(struct nacos_call *call, struct json_out *ret_out);
 /* Closes the top-level object and sends the response. */
 void nacos_response_send(struct nacos_call *call, struct json_out *out);
+/* Starts a response with `open_api`, up to the key `data`. Write one value, and then send it. */
+void nacos_result_begin(struct nacos_call *call, enum nacos_result code, struct json_out *ret_out);
+void nacos_result_send(struct nacos_call *call, struct json_out *out);
 /* Sends a success without fields on gRPC, or status 200 with `http_text`, such as "ok". */
 void nacos_respond_ok(struct nacos_call *call, const char *http_text);
 /* Sends an error. On HTTP, `code` is the status, except that 300 becomes 404. */
