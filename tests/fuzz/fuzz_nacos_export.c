@@ -1,5 +1,5 @@
-/* Fuzz target of the zip reader, of Nacos's export and of the entries of a long poll. Every file of
- * an archive is either usable or reported. */
+/* Fuzz target of the zip reader, of Nacos's export, of SQL dumps and of the entries of a long poll.
+ * Every file of an archive is either usable or reported. */
 #include "bytes/buf_local.h"
 #include "kv/kv.h"
 #include "list/list.h"
@@ -22,11 +22,12 @@ static void count_report(struct nacos_export *export, bool is_skipped, struct by
     CONTAINER_OF(export, struct counting_export, export)->skipped += is_skipped ? 1 : 0;
 }
 
-static void read_export(struct bytes file)
+static void read_export(struct bytes file, bool is_dump)
 {
     struct counting_export self = {.export.report = count_report};
     struct err_note note = {{0}};
-    const enum err err = nacos_export_read(&self.export, file, &note);
+    const enum err err = is_dump ? nacos_export_read_dump(&self.export, file, &note)
+                                 : nacos_export_read(&self.export, file, &note);
     CHECK(err == ERR_OK || note.text[0] != '\0');
     for (size_t i = 0; err == ERR_OK && i < self.export.count; i++) {
         const struct nacos_exported *document = &self.export.documents[i];
@@ -53,7 +54,8 @@ static void read_poll(struct bytes list)
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
-    read_export(bytes_of(data, size));
+    read_export(bytes_of(data, size), false);
+    read_export(bytes_of(data, size), true);
     read_poll(bytes_of(data, size));
     return 0;
 }

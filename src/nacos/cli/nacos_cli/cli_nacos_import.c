@@ -1,9 +1,10 @@
 /* Implements `flotilla import nacos`.
  *
- *   read the archive --> compare with the stored keys --> write --> read all back --> report
+ *   read the source --> compare with the stored keys --> write --> read all back --> report
  *
  * Each write is conditional on the key's index at the comparison, so the import replaces nothing
  * that it has not seen. Repeating an interrupted import completes it. */
+#include "access/access_needs.h"
 #include "bytes/buf_local.h"
 #include "cli_common/cli_dump.h"
 #include "cli_common/cli_project.h"
@@ -15,6 +16,7 @@
 #include "nacos_cli/nacos_cli.h"
 #include "nacos_document/nacos_document.h"
 #include "nacos_export/nacos_export.h"
+#include "shared_config/shared_config.h"
 #include "text/text.h"
 
 #include <stdio.h>
@@ -43,7 +45,8 @@ struct nacos_import {
     const struct cli_work *work;
     const struct nacos_cli_options *options;
     struct bytes project;
-    struct buf folder; /* the key prefix of the namespace */
+    struct bytes tenant; /* of the documents whose source names no namespace */
+    struct buf folder;   /* the key prefix that the paths of the documents follow */
     struct buf key;
     struct import_item *items;
     bool overwrites;
@@ -51,7 +54,7 @@ struct nacos_import {
     size_t counts[IMPORT_DIFFERS + 1]; /* by the state before the import */
 };
 
-/* ---- the archive ----------------------------------------------------------------------------- */
+/* ---- the source ------------------------------------------------------------------------------ */
 
 static void report_file(struct nacos_export *export, bool is_skipped, struct bytes path,
                         const char *why)
@@ -66,8 +69,9 @@ static void report_file(struct nacos_export *export, bool is_skipped, struct byt
 static enum err build_key(struct nacos_import *self, const struct nacos_exported *document,
                           struct err_note *note)
 {
-    const struct nacos_document_name name = {bytes_of_str(self->options->tenant), document->group,
-                                             document->data_id};
+    const struct nacos_document_name name = {document->tenant.len > 0 ? document->tenant
+                                                                      : self->tenant,
+                                             document->group, document->data_id};
     buf_clear(&self->key);
     return nacos_document_key(self->project, &name, &self->key, note);
 }
@@ -86,21 +90,11 @@ static void prepare_item(struct nacos_import *self, struct nacos_exported *docum
     }
 }
 
-static int read_archive(struct nacos_import *self, const char *path)
+static int prepare_items(struct nacos_import *self)
 {
     const struct client *client = &self->work->client;
-    struct err_note note = {{0}};
-    BUF_LOCAL(file, NACOS_EXPORT_MAX);
-    if (file_read(path, &file, &note) != ERR_OK) {
-        return cli_file_failed(self->work->call, path, note.text, NULL);
-    }
-    self->export.report = report_file;
-    const enum err err = nacos_export_read(&self->export, buf_bytes(&file), &note);
-    if (err != ERR_OK) {
-        text_hide_controls((uint8_t *)note.text, strlen(note.text));
-        return client_next(
-            client_fail(client, CLIENT_FAILED, "%s: %s; nothing was imported", path, note.text),
-            "export the namespace again from the configuration list of Nacos's console");
+    if (self->export.documents[0].tenant.len > 0) {
+        self->folder.len = shared_config_document_root_len(buf_bytes(&self->folder));
     }
     self->items = mem_alloc_array(self->export.count, sizeof(*self->items));
     for (size_t i = 0; i < self->export.count; i++) {
@@ -111,6 +105,10 @@ static int read_archive(struct nacos_import *self, const char *path)
     if (self->export.system_files > 0) {
         (void)client_fail(client, CLIENT_OK, "system files such as .DS_Store were ignored: %zu",
                           self->export.system_files);
+    }
+    if (self->export.of_other_tenants > 0) {
+        (void)client_fail(client, CLIENT_OK, "documents of other namespaces were left out: %zu",
+                          self->export.of_other_tenants);
     }
     if (self->export.labelled > 0) {
         (void)client_fail(client, CLIENT_OK,
@@ -177,28 +175,10 @@ static enum err compare_row(void *context, const struct cli_kv_row *row, struct 
 /* Reads the namespace's keys, and sets the `now` of each item. */
 static int compare_with_cluster(struct nacos_import *self)
 {
-    const struct client *client = &self->work->client;
-    char target[CLIENT_TARGET_MAX];
-    struct cli_mapped_text text = {.map = NULL};
-    struct http_reply reply;
-    struct err_note note = {{0}};
-    cli_kv_target(buf_bytes(&self->folder), "?recurse&general&consistent", target);
-    const enum err err = cli_mapped_text_fetch(client, bytes_of_str(target),
-                                               self->work->options.timeout_s, &text, &reply, &note);
-    if (err != ERR_OK) {
-        return client_unanswered(client, err, &note);
-    }
     for (size_t i = 0; i < self->export.count; i++) {
         self->items[i].now = IMPORT_NEW;
     }
-    int code =
-        reply.status == 200 || cli_kv_is_none(&reply) ? CLIENT_OK : client_refused(client, &reply);
-    if (reply.status == 200 && cli_kv_rows(text.text, compare_row, self, &note) != ERR_OK) {
-        code = client_fail(client, CLIENT_FAILED, "%s", note.text);
-    }
-    http_reply_done(&reply);
-    cli_mapped_text_done(&text);
-    return code;
+    return cli_nacos_each_key(self->work, buf_bytes(&self->folder), compare_row, self);
 }
 
 static bool is_copied(const struct nacos_import *self, size_t at)
@@ -269,11 +249,13 @@ static json_t *describe_documents(struct nacos_import *self)
     for (size_t i = 0; i < self->export.count; i++) {
         const struct nacos_exported *document = &self->export.documents[i];
         if (!document->is_skipped) {
-            json_t *row = json_pack(
-                "{s:s%, s:s%, s:s, s:I, s:s}", "group", document->group.data, document->group.len,
-                "dataId", document->data_id.data, document->data_id.len, "type",
-                nacos_document_type(document->path, self->items[i].flags), "bytes",
-                (json_int_t)document->content.len, "action", actions[self->items[i].before]);
+            const struct bytes tenant = document->tenant.len > 0 ? document->tenant : self->tenant;
+            json_t *row = json_pack("{s:s%, s:s%, s:s%, s:s, s:I, s:s}", "namespace", tenant.data,
+                                    tenant.len, "group", document->group.data, document->group.len,
+                                    "dataId", document->data_id.data, document->data_id.len, "type",
+                                    nacos_document_type(document->path, self->items[i].flags),
+                                    "bytes", (json_int_t)document->content.len, "action",
+                                    actions[self->items[i].before]);
             check_allocated(json_array_append_new(rows, row) == 0);
         }
     }
@@ -282,11 +264,10 @@ static json_t *describe_documents(struct nacos_import *self)
 
 static int print_report(struct nacos_import *self)
 {
-    static const struct cli_column COLUMNS[] = {{"GROUP", "group", cli_field_cell},
-                                                {"DATA ID", "dataId", cli_field_cell},
-                                                {"TYPE", "type", cli_field_cell},
-                                                {"BYTES", "bytes", cli_field_cell},
-                                                {"ACTION", "action", cli_field_cell}};
+    static const struct cli_column COLUMNS[] = {
+        {"NAMESPACE", "namespace", cli_field_cell}, {"GROUP", "group", cli_field_cell},
+        {"DATA ID", "dataId", cli_field_cell},      {"TYPE", "type", cli_field_cell},
+        {"BYTES", "bytes", cli_field_cell},         {"ACTION", "action", cli_field_cell}};
     const struct client *client = &self->work->client;
     const size_t *counts = self->counts;
     const size_t kept = self->overwrites ? 0 : counts[IMPORT_DIFFERS];
@@ -297,9 +278,10 @@ static int print_report(struct nacos_import *self)
                   self->folder.len, "dry_run", self->options->dry_run, "copied", (json_int_t)copied,
                   "unchanged", (json_int_t)counts[IMPORT_SAME], "kept", (json_int_t)kept,
                   "left_out", (json_int_t)self->skipped, "documents", rows);
-    const int code = self->work->options.json
-                         ? client_print_json(client, report)
-                         : cli_print_columns(self->work, COLUMNS, COUNT_OF(COLUMNS), rows);
+    const size_t first = self->export.documents[0].tenant.len > 0 ? 0 : 1;
+    const int code = self->work->options.json ? client_print_json(client, report)
+                                              : cli_print_columns(self->work, COLUMNS + first,
+                                                                  COUNT_OF(COLUMNS) - first, rows);
     json_decref(report);
     if (code != CLIENT_OK || self->work->options.json) {
         return code;
@@ -380,6 +362,34 @@ static int select_project(struct nacos_import *self)
     return CLIENT_OK;
 }
 
+/* Reads the documents of the environment that --from-env names. */
+static int read_other_environment(struct nacos_import *self)
+{
+    const struct nacos_cli_options *options = self->options;
+    char root[ACCESS_NEED_MAX + 1];
+    BUF_LOCAL(source, SIZE_MAX); /* bounded by the arguments */
+    CLIENT_TRY(cli_check_environment_name(self->work, "--from-env", options->from_env));
+    if (options->env == NULL || self->project.len == 0) {
+        return cli_usage(self->work->call, "--from-env needs --env, with an isolated destination");
+    }
+    const size_t suffix = cli_is_derived_environment(options->env) ? strlen(options->env) + 1 : 0;
+    const struct bytes base = bytes_of(self->project.data, self->project.len - suffix);
+    if (cli_is_derived_environment(options->from_env)) {
+        CHECK_OK(buf_printf(&source, "%.*s-%s", BYTES_PRINT(base), options->from_env));
+    } else if (options->project != NULL || is_service_file_isolated()) {
+        CHECK_OK(buf_append(&source, base));
+    }
+    if (source.len > ACCESS_NEED_MAX / 2) {
+        return cli_usage(self->work->call, "the project's name is too long");
+    }
+    CLIENT_TRY(cli_nacos_read_keys(self->work, access_nacos_prefix(buf_bytes(&source), root),
+                                   &self->export));
+    return client_fail(&self->work->client, CLIENT_OK,
+                       "warning: the copies name the same databases and hold the same passwords as "
+                       "the documents in %s; edit them before you deploy",
+                       root);
+}
+
 static int run_import(struct nacos_import *self)
 {
     const struct cli_work *work = self->work;
@@ -390,15 +400,20 @@ static int run_import(struct nacos_import *self)
     if (!aborts && !self->overwrites && strcmp(policy, "skip") != 0) {
         return cli_usage(work->call, "--on-conflict must be abort, skip or overwrite");
     }
+    if ((work->words.at[0] == NULL) == (self->options->from_env == NULL)) {
+        return cli_usage(work->call, "expected either FILE or --from-env");
+    }
     CLIENT_TRY(select_project(self));
-    if (strchr(self->options->tenant, '/') != NULL) {
+    if (bytes_find(self->tenant, '/') < self->tenant.len) {
         return cli_usage(work->call, "--namespace must not contain a slash; use --project");
     }
-    if (nacos_document_folder(self->project, bytes_of_str(self->options->tenant), &self->folder,
-                              &note) != ERR_OK) {
+    if (nacos_document_folder(self->project, self->tenant, &self->folder, &note) != ERR_OK) {
         return cli_usage(work->call, "%s", note.text);
     }
-    CLIENT_TRY(read_archive(self, work->words.at[0]));
+    CLIENT_TRY(self->options->from_env != NULL
+                   ? read_other_environment(self)
+                   : cli_nacos_read_path(work, work->words.at[0], &self->export));
+    CLIENT_TRY(prepare_items(self));
     cli_await_feature_level(&work->client);
     CLIENT_TRY(compare_with_cluster(self));
     warn_of_other_readers(self);
@@ -413,6 +428,10 @@ static int run_import(struct nacos_import *self)
 int cli_import_nacos(const struct cli_work *work)
 {
     struct nacos_import self = {.work = work, .options = work->own};
+    const char *tenant = self.options->tenant;
+    self.tenant = bytes_of_str(tenant != NULL && tenant[0] != '\0' ? tenant : "public");
+    self.export.only_tenant = tenant != NULL ? self.tenant : BYTES_LITERAL("");
+    self.export.report = report_file;
     buf_init(&self.folder, KV_KEY_MAX);
     buf_init(&self.key, KV_KEY_MAX);
     const int code = run_import(&self);

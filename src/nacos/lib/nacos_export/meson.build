@@ -1,1 +1,1 @@
-lib_sources += files('nacos_export.c')
+lib_sources += files('nacos_dump.c', 'nacos_export.c')
