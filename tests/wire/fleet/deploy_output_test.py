@@ -67,6 +67,27 @@ def an_instance_that_never_listens_shows_its_output_too() -> None:
     check(0 < len(quoted) == len(set(quoted)) and "health.start" in out, out)
 
 
+def a_waiting_deployment_shows_each_new_result_of_the_probe_once() -> None:
+    probe = 'cd "$STATE_DIRECTORY"; echo >> tries; n=$(wc -l < tries); echo "try $n: status $((n < 6 ? 503 : 404))"; test $n -gt 9'
+    out = deploy("late", 0, run="exec sleep 600", listen="none", health={"ready": {"run": probe + " || ! sleep 1", "timeout": "30s"}}, rollout=AT_ONCE)
+    check(out.count("status 503") <= 1 and out.count("status 404") == 1, out)
+
+
+def a_mistyped_reference_to_a_secret_gets_a_warning() -> None:
+    mistyped = ["secrets:db", "Secret:db", "secret/db", " secret:db", "secret :db", "a:${secrets:db}@b", "${Secret:db}", "$secret:db", "${secret:db", "${{ secrets.DB }}"]
+    plain = ["secret", "secrets/key.pem", "secretary:x", "${SECRET:default}", "my secret:x", "$${secret:db}"]
+    env = {**{f"BAD_{i}": value for i, value in enumerate(mistyped)}, **{f"GOOD_{i}": value for i, value in enumerate(plain)}}
+
+    def errors(flags: list[str], name: str = "typo", **keys: object) -> str:
+        return subprocess.run([*command(name, run=RUN, rollout=AT_ONCE, **keys), *flags], capture_output=True, text=True, timeout=180).stderr
+
+    for flags in ["--check"], []:
+        warned = re.findall(r"env\.(\w+) resembles a reference to a secret", errors(flags, env=env))
+        check(warned == [name for name in env if name.startswith("BAD")], warned)
+        check('env.A is passed literally, because "expand_env"' in (text := errors(flags, "literal", env={"A": "${secret:db}"}, edition=2, expand_env=False)), text)
+        check("a secret path must have" in (text := errors(flags, env={"A": "secret: db"})), text)
+
+
 def a_canary_shows_its_time_and_what_it_waits_for() -> None:
     out = deploy("web", 0, run=RUN, route=["/web/*", "/other"], rollout=AT_ONCE)
     check(out.splitlines()[-1].startswith(f"web: http://127.0.0.1:{fleet.any().gateway}/web/ (") and "/other" not in out, out)
@@ -77,6 +98,7 @@ def a_canary_shows_its_time_and_what_it_waits_for() -> None:
 
 
 CASES = [a_failed_start_shows_its_output_once, a_failure_names_its_error_without_colours, an_instance_that_never_listens_shows_its_output_too,
+         a_waiting_deployment_shows_each_new_result_of_the_probe_once, a_mistyped_reference_to_a_secret_gets_a_warning,
          a_canary_shows_its_time_and_what_it_waits_for]
 
 if __name__ == "__main__":

@@ -345,7 +345,12 @@ static bool has_dropped_reference(const struct deploy_service_definition *s)
 void cli_deploy_warn_of_literal_env(const struct deploy_service_definition *s, const json_t *answer)
 {
     const char *name = client_text(answer, "literal_variable");
-    if (name[0] != '\0' && !has_dropped_reference(s)) {
+    if (name[0] != '\0' && manifest_is_second_edition(&s->manifest) && !s->manifest.expand_env) {
+        (void)client_fail(&s->work.client, CLIENT_OK,
+                          "warning: ${...} in env.%s is passed literally, because \"expand_env\" "
+                          "is false; to expand it, remove that key",
+                          name);
+    } else if (name[0] != '\0' && !has_dropped_reference(s)) {
         (void)client_fail(&s->work.client, CLIENT_OK,
                           "warning: ${...} in env.%s is passed literally, because the cluster is "
                           "from before feature version 5; to expand it, add \"expand_env: true\" "
@@ -497,6 +502,13 @@ void cli_deploy_warn_of_settings(const struct deploy_command *d,
     for (void *at = json_object_iter(env); at != NULL; at = json_object_iter_next(env, at)) {
         const char *key = json_object_iter_key(at);
         warn_of_variable_reference(s, key, client_text(env, key));
+        if (manifest_env_has_mistyped_secret(bytes_of_str(client_text(env, key)))) {
+            (void)client_fail(&s->work.client, CLIENT_OK,
+                              "warning: env.%s resembles a reference to a secret, but is passed "
+                              "literally; write secret:PATH, or ${secret:PATH} within a longer "
+                              "value",
+                              key);
+        }
     }
     warn_of_literal_references(&s->work.client, "container.args", &s->manifest.container.args);
     warn_of_literal_references(&s->work.client, "build.args", &s->manifest.build.args);

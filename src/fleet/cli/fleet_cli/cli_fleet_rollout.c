@@ -21,6 +21,8 @@ enum {
     CLOCKS_APART_MS = 1000,
     /* normal time to fetch files or become ready; longer waits are reported */
     WAIT_USUAL_MS = 3000,
+    WAIT_TEXTS_SHOWN = 20, /* maximum texts printed for one instance that is starting */
+    STATUS_DIGITS = 3,
     TROUBLES_SHOWN = 3 /* maximum instance problems printed per response */
 };
 
@@ -30,7 +32,8 @@ struct rollout_follower {
     const char *name;
     unsigned number;
     const json_t *release;
-    /* already reported, by instance ID: whether a test has ended, or the state a server waits in */
+    /* already reported, by instance ID: whether a test has ended, or the texts of a server's
+     * wait */
     json_t *printed;
     struct cli_instance_log_cursor output; /* output position of the running test */
     char stage[CLI_FLEET_PATH_MAX];        /* the rollout stage that was printed last */
@@ -83,6 +86,30 @@ static bool print_test_progress(struct rollout_follower *f, const json_t *instan
     return alive;
 }
 
+/* True if a waiting instance has a text that has not been printed. Texts count as one if they
+ * differ only in numbers that are no HTTP status, such as times and counters. */
+static bool has_new_wait_text(const struct rollout_follower *f, const json_t *instance)
+{
+    char key[CLI_FLEET_PATH_MAX];
+    const char *id = client_text(instance, "id");
+    const char *text = client_text(instance, "text");
+    size_t len = 0;
+    while (*text != '\0' && len + STATUS_DIGITS < sizeof(key)) {
+        const size_t digits = strspn(text, "0123456789");
+        const size_t kept = digits == 0 ? 1 : digits == STATUS_DIGITS ? digits : 0;
+        memcpy(key + len, text, kept);
+        len += kept;
+        text += max_u64(digits, 1);
+    }
+    if (json_object_get(f->printed, id) == NULL) {
+        (void)json_object_set_new(f->printed, id, json_object());
+    }
+    json_t *texts = json_object_get(f->printed, id);
+    return json_object_size(texts) < WAIT_TEXTS_SHOWN &&
+           json_object_getn(texts, key, len) == NULL &&
+           json_object_setn_nocheck(texts, key, len, json_true()) == 0;
+}
+
 /* True if the instance has a problem that has not been reported yet. Failures after an instance's
  * second restart are skipped because they are usually alike, but giving up on the instance is
  * reported. */
@@ -93,8 +120,7 @@ static bool has_unreported_problem(const struct rollout_follower *f, const json_
     if ((strcmp(state, "fetching") == 0 || strcmp(state, "starting") == 0) &&
         cli_fleet_field_is_truthy(instance, "text")) {
         return cli_fleet_time_field(instance, "since") + WAIT_USUAL_MS < loop_wall_clock() &&
-               !cli_fleet_field_is(f->printed, id, state) &&
-               json_object_set_new(f->printed, id, json_string(state)) == 0;
+               has_new_wait_text(f, instance);
     }
     return cli_fleet_is_unhealthy(instance) &&
            !cli_fleet_field_is(find_instance_by_id(f->watch->before, id), "state", state) &&

@@ -200,3 +200,44 @@ enum err manifest_env_merge_variables(struct manifest *manifest, struct arena *a
     }
     return ERR_OK;
 }
+
+static struct bytes skip_characters(struct bytes text, const char *characters)
+{
+    while (text.len > 0 && text.data[0] != 0 && strchr(characters, text.data[0]) != NULL) {
+        text = bytes_from(text, 1);
+    }
+    return text;
+}
+
+/* True if `text` begins with "secret" or "secrets" in any case, one of `separators`, and a name. A
+ * slash does not count before a name with a dot, which is probably that of a file. */
+static bool begins_like_secret(struct bytes text, const char *separators)
+{
+    const struct bytes word = BYTES_LITERAL("secret");
+    if (text.len < word.len || !bytes_eq_nocase(bytes_of(text.data, word.len), word)) {
+        return false;
+    }
+    const struct bytes rest = skip_characters(bytes_from(text, word.len), "sS ");
+    const struct bytes name = skip_characters(rest, separators);
+    return name.len > 0 && name.len < rest.len &&
+           (rest.data[0] != '/' || bytes_find(name, '.') == name.len);
+}
+
+bool manifest_env_has_mistyped_secret(struct bytes value)
+{
+    if (bytes_has_prefix(value, MANIFEST_SECRET)) {
+        return false; /* the node rejects a malformed path */
+    }
+    bool found = begins_like_secret(skip_characters(value, " \"'{"), ":/");
+    for (size_t i = 0; i < value.len && !found; i++) {
+        const struct bytes rest = bytes_from(value, i);
+        /* ${SECRET:x} is a placeholder with a default, which shells and Spring expand. */
+        found = rest.data[0] == '$' &&
+                !(bytes_has_prefix(rest, BYTES_LITERAL("${secret:")) &&
+                  bytes_find(rest, '}') < rest.len) &&
+                !bytes_has_prefix(rest, BYTES_LITERAL("${SECRET")) &&
+                begins_like_secret(skip_characters(bytes_from(rest, 1), "{( "),
+                                   bytes_has_prefix(rest, BYTES_LITERAL("${{")) ? ":/." : ":/");
+    }
+    return found;
+}

@@ -40,6 +40,8 @@ bool manifest_env_value_has(const struct manifest *manifest, struct bytes value,
 bool manifest_env_has(const struct manifest *manifest, enum manifest_env_kind kind);
 /* True if a value has a part with a filter, which nodes know from feature level 6. */
 bool manifest_env_has_filter(const struct manifest *manifest);
+/* True if the value is, or contains, a misspelled reference to a secret, such as "secrets:db". */
+bool manifest_env_has_mistyped_secret(struct bytes value);
 /* Returns the value of the variable that password.variable names; empty if there is none. */
 struct bytes manifest_env_password(const struct manifest *manifest);
 /* True if `needs` may set the variable `name`. */
