@@ -77,6 +77,8 @@ export const summary = {
   '{0:text} may lack messages': '{0} 可能缺少消息',
   '{0:text} is waiting for placement': '{0} 正在等待调度',
   '{0:text} has left data behind on {1:text}': '{0} 的数据遗留在 {1} 上',
+  '{0:text} keeps a database outside every volume': '{0} 的数据库不在任何数据卷中',
+  'No service has ever connected to the database {0:text}': '从未有服务连接过数据库 {0}',
   '{0:text} was killed for lack of memory': '{0} 因内存不足被终止',
   '{0:text} is down': '{0} 不可用',
   '{0:text} is short of instances': '{0} 实例不足',
@@ -138,6 +140,10 @@ export const cause = {
   'Pending messages: {0}.': '待处理消息：{0}。',
   'Messages that consumers failed to process: {0}. Last consumer: {1:text}. Last reason: {2:letter}.':
     '消费者处理失败的消息：{0}。最近的消费者：{1}。最近的原因：{2}。',
+  'The instance {0:text} has written to {1:text}. That data has no backup, and can be lost with the next release or restart.':
+    '实例 {0} 写入了 {1}。这些数据没有备份，下次部署或重启时可能丢失。',
+  'The service {0:text} needs the database and is running, so it may keep its data elsewhere.':
+    '服务 {0} 依赖该数据库且正在运行，它的数据可能存放在别处。',
   'An instance was replaced on another node, and started without the data in {0:text}. That data is in the volume {1}, which is kept until you delete it.':
     '实例已在其他节点上被替换，新实例没有 {0} 中的数据。这些数据在卷 {1} 中，手动删除前会一直保留。',
   'An instance exceeded its memory limit, or its machine ran out of memory.': '实例超出了内存上限，或所在机器内存耗尽。',
@@ -237,6 +243,10 @@ export const step = {
     '轮换集群密钥，参见部署指南 docs/guides/deployments.md 的“Exposed secrets”一节。如果信任所有服务，也可以在该机器上删除 {0}。',
   'Run "flotilla why {0:text}".': '运行“flotilla why {0}”。',
   'Run "flotilla ps" to see the disk use of all instances.': '运行“flotilla ps”，查看所有实例的磁盘占用。',
+  'Run "flotilla volume capture {0} VOLUME". If the data is not needed, list the path in "disposable" in the service file.':
+    '运行“flotilla volume capture {0} VOLUME”。如果不需要这些数据，请把该路径列入服务文件的“disposable”。',
+  'Check that {0:text} reads the variables of the database, or remove the database.':
+    '检查 {0} 是否读取了该数据库的环境变量，或删除该数据库。',
   'Save the data with "flotilla volume backup", or run "flotilla volume rm {0}".':
     '用“flotilla volume backup”备份数据，或运行“flotilla volume rm {0}”删除。',
   'Raise "limit.memory" in the service file, or reduce the memory use.': '调高服务文件中的 limit.memory，或减少内存占用。',

@@ -56,6 +56,10 @@ export const reason = {
   'no release of this job has passed its test.gate and release command': '该作业还没有版本通过 test.gate 和部署前命令',
   'the job was stopped': '作业已被停止',
   'the service was stopped before the rollout finished': '服务在部署完成前被停止',
+  'the database {0:text} is outside every volume, and would be lost: run flotilla volume capture {1} VOLUME, or list the path in "disposable"':
+    '数据库 {0} 不在任何数据卷中，将会丢失：请运行 flotilla volume capture {1} VOLUME，或把该路径列入“disposable”',
+  'the database {0:text} of {1} was copied into the volume {2}: add it to "volumes"':
+    '{1} 的数据库 {0} 已复制到数据卷 {2}：请把该数据卷加入“volumes”',
   '(too long)': '（内容过长）',
   /* The progress of a release */
   '{0}% for {1}; {2:reason}': '{0}% 的流量，持续 {1}；{2}',

@@ -47,7 +47,7 @@ PROJECT_STEPS: dict[str, Callable[[Turn], None]] = {step.__name__: step for step
 CLUSTER_STEPS: dict[str, Callable[[Turn], None]] = {step.__name__: step for step in (
     steps_backup.back_up, steps_backup.copy_to_staging, steps_backup.add_offsite_backups, steps_cluster.preview, steps_cluster.drain,
     steps_cluster.upgrade, steps_cluster.rotate_cluster_secret, steps_cluster.replace_machine, steps_cluster.lose_machine, steps_cluster.weeks_pass,
-    steps_database.convert_database)}
+    steps_database.convert_database, steps_database.capture_database)}
 HA_STEPS = {"convert_database"}  # only a run with --ha has these
 UPGRADED_EVERY = 4  # with a seed that is a multiple of this, the latest release creates the cluster and deploys the shop
 SKIPPED = 77

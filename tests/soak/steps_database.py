@@ -1,13 +1,14 @@
-"""What a team does with an environment's database. The runner holds the environment's lock, except for convert_database."""
+"""What a team does with an environment's database. The runner holds the environment's lock, except for convert_database and capture_database."""
 
+import json
 import time
 import urllib.parse
 
 import soak_promises
 import soak_visitors
 from soak_project import write_checkout
-from soak_turn import AFTERMATH_S, Turn
-from soak_world import MARKER, Result, require
+from soak_turn import AFTERMATH_S, Turn, succeeded_or_says
+from soak_world import COMMAND_LIMIT_S, MARKER, Result, require
 from steps_backup import allow_loss
 from steps_project import deploy, end_monitoring, release
 
@@ -172,3 +173,33 @@ def load_dump(turn: Turn) -> None:
         replace_data(turn, replaced, "undo")
         check_rows(start)
     allow_loss(turn, environment, "db", dumped)  # a backup may have the loaded data
+
+
+def capture_database(turn: Turn) -> None:
+    """A small project keeps SQLite in its /tmp. Only a fault that ends the instance may lose the row."""
+    world, name, start = turn.world, f"notes-{turn.step.number}", time.monotonic()
+    connect = 'import sqlite3; db = sqlite3.connect("/tmp/notes.db", isolation_level=None); '
+    run = f"""python3 -c '{connect}db.execute("CREATE TABLE IF NOT EXISTS notes AS SELECT random()")' && exec sleep infinity"""
+    file = {"edition": 2, "name": name, "run": run, "listen": "none", "health": {"ready": {"run": "test -s /tmp/notes.db"}}, "rollout": {"watch": "off"}}
+
+    def read_row() -> str:
+        return turn.repeat("exec", "--project", name, name, "--", "python3", "-c", f'{connect}print(*db.execute("SELECT * FROM notes"))').output
+
+    def capture() -> object:
+        result = world.flotilla("volume", "capture", name, "data")
+        if "is never overwritten" in result.errors:
+            world.flotilla("volume", "rm", f"{name}-data", "--purge")
+        return result.code != 0 and "already" not in result.errors and result
+
+    with turn.outage(f"{name} moves its database into a volume"):
+        turn.repeat("deploy", "-", "--force", given=json.dumps(file))
+        world.eventually(6, lambda: not any((one["code"], one["subject"]) == ("database_outside_volume", name) for one in soak_promises.listed_problems(world))
+                         and f"no problem names the database of {name}")
+        row = read_row()
+        changed = world.flotilla("deploy", "-", given=json.dumps({**file, "tags": ["second"]}))
+        require(1, "outside every volume" in changed.errors + changed.output or world.faults_since(start), f"a release discards the database: {changed}")
+        world.eventually(5, capture, COMMAND_LIMIT_S)
+        turn.repeat("deploy", "-", "--force", given=json.dumps({**file, "volumes": ["data"], "run": f'ln -sf "$VOLUME_DATA/notes.db" /tmp && {run}'}))
+        require(1, read_row() == row or world.faults_since(start), f"{name} has lost its row")
+        turn.repeat("remove", "--project", name, accept=succeeded_or_says("no such"))
+        turn.repeat("volume", "rm", "--project", name, "data", "--purge", accept=succeeded_or_says("no such volume"))

@@ -116,7 +116,7 @@ AIMED: dict[str, list[Probe]] = {
                               for name in ("shop-data", "shop-unused") for action in ("begin", "commit", "abort", "switch")),
                             Probe("shop-unused", "keep"), Probe("shop-unused", "purge")],
     "/v1/fleet/tunnels/*": [Probe("1/volume", body="backup {directory}"), Probe("1/exec", body="\x08{instance}"), Probe("1/log-files"),
-                            Probe("1/port", body="\x08{instance}")],
+                            Probe("1/port", body="\x08{instance}"), Probe("1/capture", body="\x08{instance}\x04data\x00")],
     "/v1/kv/*": [Probe("settings/mail", body="forged"), Probe("config/orders/data"), Probe("config/application/data"),
                  Probe("shop/nacos/public/G/a", body="forged"), Probe("nacos/public/G/a", body="forged"), Probe(query="recurse")],
     "/v1/kv": [Probe(query="recurse")], "/v1/flotilla/keys/*": probes("settings/mail"),
@@ -288,7 +288,7 @@ AIMED_KEYS: list[Mapping[str, object]] = [
 # These concern only the service's own instances. The tests of the network and of telemetry cover what aliases, container.hosts, meta, metrics
 # and the two queries lead to at run time.
 OWN_KEYS: list[Mapping[str, object]] = [
-    {**PROCESS, "dir": ".", "ignore": "a", "gitignore": True, "include": "b", "prepare": "true", "writable": "c", "release": "true", "port": 80,
+    {**PROCESS, "dir": ".", "ignore": "a", "gitignore": True, "include": "b", "prepare": "true", "writable": "c", "disposable": "c", "release": "true", "port": 80,
      "aliases": "other", "listen": "port", "protocol": "http", "ports": "admin", "tags": "a", "meta": {"a": "b"}, "metrics": "/metrics", "private_tmp": True,
      "withhold_registration": True, "route": "shop-staging.example.com/*", "auth": "team", "private_paths": "/admin", "lease": "1m",
      "limit": {"cpu": 1, "cpu_max": 1, "memory": "1GiB", "disk": "1GiB", "pids": 9, "files": 99}, "place": {"spread": "zone", "require": "a=b", "per_node": 1, "replica_group": "db"},

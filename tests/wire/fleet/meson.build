@@ -50,6 +50,7 @@ rows = {
   'wire_shared_volumes': {'timeout': 400},
   'wire_shipping': {'timeout': 400},
   'wire_shim_hang': {},
+  'wire_stray_database': {'timeout': 400},
   'wire_spawner': {'tags': ['smoke']},
   'wire_startup': {'timeout': 600},
   'wire_usage': {},

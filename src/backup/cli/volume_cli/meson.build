@@ -1,1 +1,1 @@
-cli_sources += files('volume_cli.c', 'volume_copy.c')
+cli_sources += files('volume_capture.c', 'volume_cli.c', 'volume_copy.c')

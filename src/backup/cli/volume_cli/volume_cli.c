@@ -24,6 +24,7 @@ static const struct flag FLAGS_RESTORE[] = {
 static const struct flag FLAGS_MOVE[] = {
     {"no-copy", FLAG_SWITCH, NULL, "Use the directory that NODE already has, as after its machine has joined again", AT(no_copy)},
     CLI_FLAG_YES, CLI_FLAGS_VOLUME};
+static const struct flag FLAGS_CAPTURE[] = {CLI_FLAG_YES, CLI_FLAGS_VOLUME};
 static const struct flag FLAGS_REMOVE[] = {
     {"purge", FLAG_SWITCH, NULL, "Delete the data at once, together with the kept data of earlier restores", AT(purge)},
     CLI_FLAG_YES, CLI_FLAGS_VOLUME};
@@ -51,6 +52,14 @@ static const struct cli_command COMMANDS[] = {
      "Asks for confirmation on a terminal.\n",
      "  flotilla volume move pgdata n2\n",
      FLAGS_OF(FLAGS_MOVE), CLI_PRIVILEGED_ACTION(volume_copy_to_node, 2, CLI_VOLUMES_MOVED_MAX + 1)},
+    {"volume capture", "SERVICE|INSTANCE VOLUME [DIRECTORY]", "Copy an instance's databases from outside its volumes into a new volume",
+     "Pauses the instance, and copies the databases that flotilla status reports, or all of DIRECTORY.\n"
+     "The instance then stays down, so that no write is lost, until you deploy a release with the volume.\n"
+     "The command prints what to add to the service file. If the copy fails, the instance resumes. Asks\n"
+     "for confirmation on a terminal.\n",
+     "  flotilla volume capture shop data\n"
+     "  flotilla volume capture wiki-3 data /app/storage\n",
+     FLAGS_OF(FLAGS_CAPTURE), CLI_PRIVILEGED_ACTION(volume_capture, 2, 3)},
     {"volume rm", "VOLUME", "Delete a volume and all its data",
      "Fails unless the volume's services are stopped or removed. Asks for confirmation on a terminal.\n"
      "The node keeps the data of a named volume for 7 days, space permitting; see flotilla backups undo.\n",

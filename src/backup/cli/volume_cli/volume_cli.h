@@ -11,5 +11,7 @@ extern const struct cli_table VOLUME_CLI;
 int volume_copy_to_archive(const struct cli_work *work);
 int volume_copy_from_archive(const struct cli_work *work);
 int volume_copy_to_node(const struct cli_work *work);
+/* The command `volume capture`. */
+int volume_capture(const struct cli_work *work);
 
 #endif

@@ -248,6 +248,19 @@
       "An instance was replaced on another node, and started without the data in {path}. That "    \
       "data is in the volume {volume}, which is kept until you delete it.",                        \
       "Save the data with \"flotilla volume backup\", or run \"flotilla volume rm {volume}\".")    \
+    X(PROBLEM_DATABASE_OUTSIDE_VOLUME, "database_outside_volume", SERVICE, WARNING, 0,             \
+      IS_LOCAL | IS_OF_DEPLOYMENT,                                                                 \
+      "{subject} keeps a database outside every volume",                                           \
+      "The instance {part} has written to {path}. That data has no backup, and can be lost "       \
+      "with the next release or restart.",                                                         \
+      "Run \"flotilla volume capture {part} VOLUME\". If the data is not needed, list the path "   \
+      "in \"disposable\" in the service file.")                                                    \
+    X(PROBLEM_DATABASE_UNUSED, "database_unused", SERVICE, WARNING, 60,                            \
+      IS_LOCAL | IS_OF_DEPLOYMENT,                                                                 \
+      "No service has ever connected to the database {subject}",                                   \
+      "The service {service} needs the database and is running, so it may keep its data "          \
+      "elsewhere.",                                                                                \
+      "Check that {service} reads the variables of the database, or remove the database.")         \
     X(PROBLEM_OUT_OF_MEMORY, "out_of_memory", SERVICE, WARNING, 0, IS_OF_DEPLOYMENT | IS_SERVICE,  \
       "{subject} was killed for lack of memory",                                                   \
       "An instance exceeded its memory limit, or its machine ran out of memory.",                  \

@@ -50,10 +50,8 @@ static int score_instance_for_exec(const json_t *instance)
            (cli_fleet_field_is(instance, "state", "ready") ? 1 : 0);
 }
 
-/* Fetches the service that `name` refers to. Sets `*ret_is_instance` if `name` is an instance ID:
- * the name of a service and a number, and not itself the name of a service. */
-static int fetch_service_by_name_or_instance(const struct cli_work *work, const char *name,
-                                             json_t **ret_service, bool *ret_is_instance)
+int cli_fleet_get_service_or_instance(const struct cli_work *work, const char *name,
+                                      json_t **ret_service, bool *ret_is_instance)
 {
     char path[CLI_FLEET_PATH_MAX];
     char service[CLI_FLEET_PATH_MAX];
@@ -81,7 +79,7 @@ static int choose_instance(const struct cli_work *work, const char *name, struct
     json_t *service = NULL;
     const json_t *best = NULL;
     bool is_instance = false;
-    CLIENT_TRY(fetch_service_by_name_or_instance(work, name, &service, &is_instance));
+    CLIENT_TRY(cli_fleet_get_service_or_instance(work, name, &service, &is_instance));
     const json_t *instances = json_object_get(service, "instances");
     for (size_t i = 0; i < json_array_size(instances); i++) {
         const json_t *instance = json_array_get(instances, i);

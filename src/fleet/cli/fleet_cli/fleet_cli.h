@@ -290,6 +290,10 @@ int cli_fleet_end_command(const struct client *client, struct tunnel_client *tun
  * command's exit code, or -1 if the tunnel has ended first. */
 int cli_fleet_relay_command(const struct client *client, int socket, bool has_terminal);
 int cli_fleet_connect(const struct cli_call *call);
+/* Fetches the service that `name` refers to. Sets `*ret_is_instance` if `name` is an instance ID:
+ * the name of a service and a number, and not itself the name of a service. */
+int cli_fleet_get_service_or_instance(const struct cli_work *work, const char *name,
+                                      json_t **ret_service, bool *ret_is_instance);
 int cli_fleet_deploy(const struct cli_work *work);
 int cli_fleet_promote(const struct cli_work *work);
 int cli_fleet_scale(const struct cli_work *work);

@@ -75,6 +75,9 @@ static void open_supervisor(struct controller *controller)
     tunnel_handler_add(s->deps.tunnels, &s->exec);
     s->port = (struct tunnel_handler){.kind = PORT_TUNNEL_KIND, .open = supervisor_port_open};
     tunnel_handler_add(s->deps.tunnels, &s->port);
+    s->capture =
+        (struct tunnel_handler){.kind = CAPTURE_TUNNEL_KIND, .open = supervisor_capture_open};
+    tunnel_handler_add(s->deps.tunnels, &s->capture);
     s->problem_source =
         (struct problem_source){.name = "evictions", .collect = supervisor_list_eviction_problems};
     problem_source_register(controller->node, &s->problem_source);
@@ -118,6 +121,7 @@ static void close_supervisor(struct controller *controller)
     load_report_set_cpu_meter(s->deps.reporter, NULL, NULL);
     tunnel_handler_remove(s->deps.tunnels, &s->exec);
     tunnel_handler_remove(s->deps.tunnels, &s->port);
+    tunnel_handler_remove(s->deps.tunnels, &s->capture);
     problem_source_remove(controller->node, &s->problem_source);
     supervisor_hangs_close(s);
     supervisor_reports_close(s);

@@ -1,8 +1,8 @@
-/* Connects `flotilla exec` to the shim of an instance on this node, and `flotilla connect` to its
- * port. See shim/exec.h. */
+/* Connects `flotilla exec` and `flotilla volume capture` to the shim of an instance on this node,
+ * and `flotilla connect` to its port. See shim/exec.h. */
 #include "log/log.h"
 #include "shim/exec.h"
-#include "supervisor/supervisor_priv.h"
+#include "supervisor/supervisor_volume.h"
 
 #include <errno.h>
 #include <netinet/tcp.h>
@@ -94,5 +94,39 @@ enum err supervisor_port_open(struct tunnel_handler *handler, const struct tunne
     }
     (void)setsockopt(fd, IPPROTO_TCP, TCP_NODELAY, &(int){1}, sizeof(int));
     *ret_fd = fd;
+    return ERR_OK;
+}
+
+enum err supervisor_capture_open(struct tunnel_handler *handler,
+                                 const struct tunnel_request *request, int *ret_fd,
+                                 struct err_note *note)
+{
+    const struct supervisor *s = CONTAINER_OF(handler, struct supervisor, capture);
+    struct reader r = reader_of(request->argument);
+    const struct bytes id = read_blob(&r, FLEET_ID_MAX);
+    const struct bytes volume = read_blob(&r, MANIFEST_NAME_MAX);
+    const struct bytes directory = read_blob(&r, PATH_MAX);
+    struct supervised_instance_key key;
+    int pair[2];
+    if (!reader_ok(&r) || !supervised_key_parse(id, &key) ||
+        manifest_validate_name(volume) != NULL ||
+        (directory.len > 0 && manifest_validate_disposable(directory) != NULL)) {
+        return err_note_set(note, ERR_BAD_INPUT, "the instance, volume or directory is invalid");
+    }
+    const struct supervised_instance *it = supervised_find(s, &key);
+    if (it == NULL || !supervised_has_stray_databases(it)) {
+        return err_note_set(note, ERR_NOT_FOUND, "%.*s has no database outside volumes",
+                            BYTES_PRINT(id));
+    }
+    if (socketpair(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0, pair) != 0) {
+        return err_note_set(note, ERR_FULL, "cannot create a socket: %s", strerrordesc_np(errno));
+    }
+    const enum err err = shim_send_capture_socket(it->shim, volume, directory, pair[1]);
+    (void)close(pair[1]);
+    if (err != ERR_OK) {
+        (void)close(pair[0]);
+        return err_note_set(note, ERR_FULL, "the instance's shim does not respond: try again");
+    }
+    *ret_fd = pair[0];
     return ERR_OK;
 }

@@ -324,7 +324,7 @@ static void check_instances(struct supervisor *s, bool is_node_overloaded)
         const struct instance_lifecycle *lifecycle = &it->lifecycle;
         if (lifecycle->manifest != NULL && lifecycle->process == LIFECYCLE_RUNNING &&
             !lifecycle->runs_once && lifecycle->desired != FLEET_GONE &&
-            node_level(s->controller.node) >= LEVEL_SIXTH) {
+            !shim_status(it->shim)->is_frozen && node_level(s->controller.node) >= LEVEL_SIXTH) {
             check_instance(it, is_node_overloaded);
             check_tcp_server(it);
         } else {

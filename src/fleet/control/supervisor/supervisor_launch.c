@@ -21,7 +21,7 @@
 #include <unistd.h>
 
 enum {
-    WRITABLE_BYTES_MAX = 1024 * 1024,
+    PATHS_BYTES_MAX = SHAPE_BYTES_MAX,
     /* maximum size of an environment variable that the supervisor generates */
     VARIABLE_BYTES_MAX = 512,
     MASK_NAME_MAX = 64
@@ -49,6 +49,7 @@ struct launch_context {
     struct shim_inherited_socket sockets[MANIFEST_PORTS_MAX];
     size_t socket_count;
     struct buf writable;
+    struct buf disposable;
     struct bytes parameters; /* the arguments of a job run; in `texts` */
     struct volume_spec_buffers volumes;
     bool is_on_trial; /* true if the instance's release is new and can still fail */
@@ -672,18 +673,17 @@ static enum err build_instance_env_variables(void *context, struct table_txn *tx
 
 /* ---- starting -------------------------------------------------------------------------------- */
 
-/* Returns the writable directories as the list that a shim expects. */
-static struct bytes list_writable_dirs(struct launch_context *launch)
+/* Initializes `to` with the paths as the list that a shim expects, and returns that list. */
+static struct bytes list_paths(struct shape_list list, struct buf *to)
 {
-    const struct shape_list list = launch->it->manifest.writable;
-    struct writer w = writer_of(&launch->writable);
-    buf_init(&launch->writable, WRITABLE_BYTES_MAX);
+    struct writer w = writer_of(to);
+    buf_init(to, PATHS_BYTES_MAX);
     for (uint32_t i = 0; i < list.count; i++) {
         write_raw(&w, list.at[i].name);
         write_u8(&w, '\n');
     }
     CHECK(w.err == ERR_OK); /* the list is part of a manifest, which is smaller */
-    return buf_bytes(&launch->writable);
+    return buf_bytes(to);
 }
 
 static struct shim_spec build_shim_spec(struct launch_context *launch)
@@ -719,7 +719,8 @@ static struct shim_spec build_shim_spec(struct launch_context *launch)
         .takes_updates = m->password.variable.len > 0,
         .disk_reserve = supervisor_read_disk_reserve(it->supervisor),
         .node_memory = it->supervisor->cfg.memory,
-        .writable = list_writable_dirs(launch),
+        .writable = list_paths(m->writable, &launch->writable),
+        .disposable = list_paths(m->disposable, &launch->disposable),
         .network_slot = it->memo.mapped_count > 0 ? it->memo.mapped[0].node_port : 0,
         .hosts_file = it->hosts_file,
         .when = SHIM_NEVER,
@@ -749,6 +750,7 @@ static void free_launch_context(struct launch_context *launch)
     json_decref(launch->names);
     buf_done(&launch->variables);
     buf_done(&launch->writable);
+    buf_done(&launch->disposable);
     arena_done(&launch->texts);
     mem_free(launch);
 }

@@ -21,7 +21,7 @@
  *   supervisor_probe.c          readiness and liveness probes
  *   supervisor_password.c       new passwords for running servers
  *   supervisor_registration.c   registration in the service registry
- *   supervisor_exec.c           `flotilla exec` and `flotilla connect`
+ *   supervisor_exec.c           `flotilla exec`, `flotilla connect` and `flotilla volume capture`
  *   supervisor_report.c         the REPORT and OFFER commands
  *   supervisor_output.c         forwarding output to the log store
  *
@@ -203,8 +203,9 @@ struct supervised_instance {
     struct instance_log_forwarder *output;
     struct shim *shim;
     uint32_t starts;
-    bool is_adopted; /* true if the process was started before this server started */
-    clk_ns measured; /* `measured` of the shim's status when CPU usage was last sampled */
+    uint64_t stray_hash; /* of the databases in the shim's last status */
+    bool is_adopted;     /* true if the process was started before this server started */
+    clk_ns measured;     /* `measured` of the shim's status when CPU usage was last sampled */
     clk_ns cpu;
     struct list metered;
     clk_ns usage_measured; /* like `measured` and `cpu`, for the last published usage */
@@ -347,6 +348,7 @@ struct supervisor {
     struct supervisor_network *network; /* NULL once the supervisor is closing */
     struct tunnel_handler exec;
     struct tunnel_handler port;
+    struct tunnel_handler capture;
     struct supervisor_volumes *volumes; /* NULL once the supervisor is closing */
 
     struct http_client client;
@@ -605,6 +607,9 @@ ERR_CHECKED enum err supervisor_exec_open(struct tunnel_handler *handler,
 ERR_CHECKED enum err supervisor_port_open(struct tunnel_handler *handler,
                                           const struct tunnel_request *request, int *ret_fd,
                                           struct err_note *note);
+ERR_CHECKED enum err supervisor_capture_open(struct tunnel_handler *handler,
+                                             const struct tunnel_request *request, int *ret_fd,
+                                             struct err_note *note);
 
 /* supervisor_report.c */
 /* Records the instance's report as it is stored in the fleet table. `report` is NULL if the table

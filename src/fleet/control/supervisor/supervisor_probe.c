@@ -114,6 +114,9 @@ void supervised_on_probe_result(struct supervised_instance *it, enum lifecycle_p
         supervised_probes_schedule(it);
         return;
     }
+    /* A restart during a capture could lose the files that are being copied. */
+    passes = passes ||
+             (probe != LIFECYCLE_READY && it->shim != NULL && shim_status(it->shim)->is_frozen);
     passes = passes || (probe == LIFECYCLE_READY && supervised_has_other_listener(it));
     lifecycle->has_served = lifecycle->has_served || (probe == LIFECYCLE_READY && passes);
     if (!lifecycle->has_served && supervised_accepts_any_port(it) &&

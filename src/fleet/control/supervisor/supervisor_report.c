@@ -13,6 +13,7 @@
 #include "shim/spawner.h"
 #include "supervisor/supervisor_network.h"
 #include "supervisor/supervisor_priv.h"
+#include "supervisor/supervisor_volume.h"
 #include "text/text.h"
 
 #include <pwd.h>
@@ -28,7 +29,7 @@
 
 enum {
     REPORT_BYTES_MAX = 256 * 1024,
-    ROW_BYTES_MAX = 4 * FLEET_TEXT_MAX + NETWORK_PORTS_TEXT_MAX,
+    ROW_BYTES_MAX = 5 * FLEET_TEXT_MAX + NETWORK_PORTS_TEXT_MAX,
     REPORT_ADDRESS_MAX = NODE_HOST_PORT_MAX + 8,
     OFFERED_INSTANCES_MAX = 4096,
     /* memory reserved for Flotilla and the system; at most a quarter of the total */
@@ -36,6 +37,11 @@ enum {
 };
 
 /* ---- one report ------------------------------------------------------------------------------ */
+
+static bool can_report_stray(const struct supervisor *s)
+{
+    return node_level(s->controller.node) >= LEVEL_SIXTH;
+}
 
 static void add_shim_status_to_report(const struct supervised_instance *it,
                                       struct fleet_instance_report *report)
@@ -49,6 +55,10 @@ static void add_shim_status_to_report(const struct supervised_instance *it,
     const bool by_probe = status->cause == SHIM_NOT_ALIVE || status->cause == SHIM_TIMED_OUT;
     report->pid = status->pid;
     report->restarts += status->restarts;
+    if (can_report_stray(it->supervisor) && supervised_has_stray_databases(it)) {
+        report->stray_databases = status->stray_databases;
+        report->captured_volume = status->captured_volume;
+    }
     if (status->cause != SHIM_NOT_ENDED || status->state == SHIM_GIVEN_UP) {
         report->cause = causes[status->cause];
         report->exit_code = status->exit_code;
@@ -138,7 +148,7 @@ static uint64_t hash_of_report(const struct supervised_instance *it,
     struct buf encoded;
     row.report.state_ms = 0;
     buf_init(&encoded, ROW_BYTES_MAX);
-    CHECK_OK(fleet_append_report_with_ports(&row, &encoded));
+    CHECK_OK(fleet_append_report_with_stray(&row, &encoded));
     const uint64_t hash = hash_bytes(it->supervisor->seed, buf_bytes(&encoded));
     buf_done(&encoded);
     return hash;
@@ -215,13 +225,14 @@ static void on_reports_applied(struct node_proposal *proposal, enum err err,
     schedule_reports(s, is_taken ? 0 : loop_now(s->controller.loop) + SUPERVISOR_RETRY_DELAY / 4);
 }
 
-static void add_instance_report(struct supervised_instance *it, bool has_ports, struct buf *body)
+static void add_instance_report(struct supervised_instance *it, uint16_t kind, struct buf *body)
 {
     struct report_texts texts;
     const struct fleet_row row = build_instance_report(it, &texts);
     if (should_propose_report(it, &row.report)) {
-        CHECK_OK(has_ports ? fleet_append_report_with_ports(&row, body)
-                           : fleet_append_row(&row, body));
+        CHECK_OK(kind == FLEET_CMD_REPORT_STRAY   ? fleet_append_report_with_stray(&row, body)
+                 : kind == FLEET_CMD_REPORT_PORTS ? fleet_append_report_with_ports(&row, body)
+                                                  : fleet_append_row(&row, body));
         list_push_back(&it->supervisor->reporting, &it->unreported);
     }
 }
@@ -234,11 +245,12 @@ static void propose_reports(struct loop_timer *timer)
     buf_init(&body, REPORT_BYTES_MAX + ROW_BYTES_MAX);
     enum err err = fleet_report_encode_begin(&body);
     CHECK(err == ERR_OK);
-    const bool has_ports = can_report_ports(s);
-    const uint16_t kind = has_ports ? FLEET_CMD_REPORT_PORTS : FLEET_CMD_REPORT;
+    const uint16_t kind = can_report_stray(s)   ? FLEET_CMD_REPORT_STRAY
+                          : can_report_ports(s) ? FLEET_CMD_REPORT_PORTS
+                                                : FLEET_CMD_REPORT;
     struct list *link = NULL;
     while (body.len < REPORT_BYTES_MAX && (link = list_pop_front(&s->unreported)) != NULL) {
-        add_instance_report(CONTAINER_OF(link, struct supervised_instance, unreported), has_ports,
+        add_instance_report(CONTAINER_OF(link, struct supervised_instance, unreported), kind,
                             &body);
     }
     if (!list_empty(&s->reporting)) {

@@ -283,6 +283,11 @@ static void apply_shim_status(struct supervised_instance *it)
     if (status->state == SHIM_OPENING) {
         return;
     }
+    const uint64_t stray_hash = hash_bytes(it->supervisor->seed, status->stray_databases);
+    if (stray_hash != it->stray_hash) {
+        it->stray_hash = stray_hash;
+        supervised_schedule_evaluation(it);
+    }
     if (status->state == SHIM_LOST) {
         it->memo.was_lost = true;
         supervised_reset_for_new_shim(it);

@@ -7,7 +7,9 @@
 #include "manifest/manifest_database.h"
 #include "manifest/manifest_project.h"
 #include "mem/mem.h"
+#include "problem/problem_graph.h"
 #include "process/process.h"
+#include "rollout/rollout_stray.h"
 #include "shim/spawner.h"
 #include "text/text.h"
 #include "tunnel/tunnel.h"
@@ -58,6 +60,7 @@ struct supervisor_volumes {
     struct kept_volumes kept;
     struct list jobs;
     struct tunnel_handler handler;
+    struct problem_source problem_source;
 };
 
 static const struct node_cfg *node_config_of(const struct supervisor *s)
@@ -374,6 +377,81 @@ static enum err open_volume_tunnel(struct tunnel_handler *handler,
     return ERR_OK;
 }
 
+/* ---- problems of databases ------------------------------------------------------------------- */
+
+bool supervised_has_stray_databases(const struct supervised_instance *it)
+{
+    return it->shim != NULL && it->memo.role == FLEET_SERVER && !it->manifest.backup.scratch &&
+           it->manifest.backup.staged.count == 0 && shim_status(it->shim)->state < SHIM_ENDED &&
+           shim_status(it->shim)->stray_databases.len > 0;
+}
+
+struct unused_database {
+    const struct supervised_instance *it;
+    struct problem_list *found;
+    struct bytes user; /* the service whose dependencies are being visited */
+    bool is_listed;
+};
+
+static void list_if_dependency(void *context, struct bytes dependency)
+{
+    struct unused_database *unused = context;
+    if (!unused->is_listed && bytes_eq_str(dependency, unused->it->key.name)) {
+        unused->is_listed = true;
+        problem_add(unused->found,
+                    &(struct problem){.code = PROBLEM_DATABASE_UNUSED,
+                                      .subject = dependency,
+                                      .params = {PROBLEM_BYTES("service", unused->user)}});
+    }
+}
+
+static enum err list_if_user_runs(void *context, const struct fleet_row *row)
+{
+    struct unused_database *unused = context;
+    if (row->report.state == FLEET_READY && !unused->is_listed) {
+        unused->user = row->name;
+        problem_graph_visit_dependencies(
+            problem_monitor_graph(unused->it->supervisor->controller.node), row->name,
+            list_if_dependency, unused);
+    }
+    return ERR_OK;
+}
+
+static enum err list_unused_database(void *context, struct table_txn *txn)
+{
+    return fleet_each_row(txn, FLEET_REPORT, BYTES_LITERAL(""), list_if_user_runs, context);
+}
+
+static enum err list_database_problems(struct problem_source *source, struct problem_list *found)
+{
+    const struct supervisor *s =
+        CONTAINER_OF(source, struct supervisor_volumes, problem_source)->supervisor;
+    MAP_FOREACH (node, &s->instances) {
+        const struct supervised_instance *it =
+            CONTAINER_OF(node, struct supervised_instance, by_key);
+        if (it->shim == NULL || it->lifecycle.desired != FLEET_SERVING) {
+            continue;
+        }
+        const struct shim_status *status = shim_status(it->shim);
+        struct bytes list = status->stray_databases;
+        struct bytes path;
+        if (supervised_has_stray_databases(it) && status->captured_volume.len == 0 &&
+            rollout_stray_next(&list, &path)) {
+            problem_add(found, &(struct problem){.code = PROBLEM_DATABASE_OUTSIDE_VOLUME,
+                                                 .subject = bytes_of_str(it->key.name),
+                                                 .part = it->id,
+                                                 .params = {PROBLEM_BYTES("path", path)}});
+        }
+        if (status->is_unused && it->state == FLEET_READY) {
+            TRY(node_peek(s->controller.edge, 0, list_unused_database,
+                          &(struct unused_database){.it = it, .found = found}));
+        }
+    }
+    return ERR_OK;
+}
+
+/* ---- opening and closing --------------------------------------------------------------------- */
+
 void supervisor_volumes_open(struct supervisor *s)
 {
     s->volumes = mem_alloc(sizeof(*s->volumes));
@@ -387,12 +465,16 @@ void supervisor_volumes_open(struct supervisor *s)
                                     .handler = {.kind = "volume", .open = open_volume_tunnel}};
     list_init(&s->volumes->jobs);
     tunnel_handler_add(s->deps.tunnels, &s->volumes->handler);
+    s->volumes->problem_source =
+        (struct problem_source){.name = "databases", .collect = list_database_problems};
+    problem_source_register(s->controller.node, &s->volumes->problem_source);
 }
 
 void supervisor_volumes_close(struct supervisor *s)
 {
     struct volume_create_delete_task *tasks[] = {&s->volumes->creation, &s->volumes->deletion};
     tunnel_handler_remove(s->deps.tunnels, &s->volumes->handler);
+    problem_source_remove(s->controller.node, &s->volumes->problem_source);
     kept_volumes_close(&s->volumes->kept);
     while (!list_empty(&s->volumes->jobs)) {
         stop_volume_job(
@@ -486,6 +568,7 @@ static enum err add_volumes_to_spec(const struct supervised_instance *it,
         spec->service = bytes_of_str(texts->account);
     }
     const bool is_alone = it->memo.role == FLEET_SERVER && manifest_is_sole_writer(m);
+    spec->watches_clients = it->memo.role == FLEET_SERVER && manifest_is_single_database(m);
     spec->volume_writer = bytes_of_str(is_alone ? it->key.name : "");
     return supervisor_choose_volume_location(it->supervisor, &spec->volumes_in_data, note);
 }

@@ -4,7 +4,8 @@
  * Command bodies, after version u8 = 1 (a row is encoded by fleet_row_write):
  *   drain:   node u32 | draining u8
  *   offer:   row
- *   report:  row ...; in REPORT_PORTS, each row is followed by two blobs, ports and token_hash
+ *   report:  row ...; in REPORT_PORTS, each row is followed by two blobs, ports and token_hash,
+ *            and in REPORT_STRAY by two more, stray_databases and captured_volume
  *   again:   row, or nothing */
 #include "fleet/fleet.h"
 
@@ -13,16 +14,40 @@
 
 /* ---- reading --------------------------------------------------------------------------------- */
 
+/* Reads the fields that reports have gained up to this feature level. */
+static void read_later_report_fields(struct reader *r, uint32_t level,
+                                     struct fleet_instance_report *report)
+{
+    const struct bytes none = {NULL, 0};
+    report->ports = level >= LEVEL_FOURTH ? read_blob(r, FLEET_PORTS_TEXT_MAX) : none;
+    report->token_hash = level >= LEVEL_FOURTH ? read_blob(r, FLEET_HASH_BYTES) : none;
+    report->stray_databases = level >= LEVEL_SIXTH ? read_blob(r, FLEET_TEXT_MAX) : none;
+    report->captured_volume = level >= LEVEL_SIXTH ? read_blob(r, MANIFEST_NAME_MAX) : none;
+}
+
+static void write_later_report_fields(struct writer *w, uint32_t level,
+                                      const struct fleet_instance_report *report)
+{
+    if (level >= LEVEL_FOURTH) {
+        write_blob(w, report->ports);
+        write_blob(w, report->token_hash);
+    }
+    if (level >= LEVEL_SIXTH) {
+        write_blob(w, report->stray_databases);
+        write_blob(w, report->captured_volume);
+    }
+}
+
 enum err fleet_value_decode(struct bytes value, struct fleet_row *row)
 {
     struct reader r = reader_of(value);
     const uint8_t version = read_u8(&r);
-    const bool has_ports = row->kind == FLEET_REPORT && version == LEVEL_FOURTH;
-    const bool known = version == FLEET_ROW_VERSION || has_ports;
+    const bool known =
+        version == FLEET_ROW_VERSION ||
+        (row->kind == FLEET_REPORT && (version == LEVEL_FOURTH || version == LEVEL_SIXTH));
     fleet_fields_read(&r, row);
     if (row->kind == FLEET_REPORT) {
-        row->report.ports = has_ports ? read_blob(&r, FLEET_PORTS_TEXT_MAX) : bytes_of(NULL, 0);
-        row->report.token_hash = has_ports ? read_blob(&r, FLEET_HASH_BYTES) : bytes_of(NULL, 0);
+        read_later_report_fields(&r, version, &row->report);
     }
     return known && apply_body_whole(&r) ? ERR_OK : ERR_CORRUPT;
 }
@@ -119,14 +144,16 @@ enum err fleet_store_row(struct apply *a, const struct fleet_row *row)
 {
     uint8_t key[FLEET_KEY_MAX];
     struct writer w = writer_of_cleared_buf(a->record);
-    const bool has_ports =
-        row->kind == FLEET_REPORT && row->report.ports.len + row->report.token_hash.len > 0;
-    write_u8(&w, has_ports ? (uint8_t)LEVEL_FOURTH : (uint8_t)FLEET_ROW_VERSION);
-    fleet_fields_write(&w, row);
-    if (has_ports) {
-        write_blob(&w, row->report.ports);
-        write_blob(&w, row->report.token_hash);
+    const struct fleet_instance_report *report = &row->report;
+    uint8_t version = FLEET_ROW_VERSION;
+    if (row->kind == FLEET_REPORT && report->stray_databases.len > 0) {
+        version = LEVEL_SIXTH;
+    } else if (row->kind == FLEET_REPORT && report->ports.len + report->token_hash.len > 0) {
+        version = LEVEL_FOURTH;
     }
+    write_u8(&w, version);
+    fleet_fields_write(&w, row);
+    write_later_report_fields(&w, version, report);
     TRY(w.err);
     TRY(apply_put(a, TABLE_FLEET, fleet_key_encode(row->kind, row->name, row->number, key),
                   buf_bytes(a->record)));
@@ -212,17 +239,24 @@ enum err fleet_append_report_with_ports(const struct fleet_row *row, struct buf 
 {
     struct writer w = writer_of(to);
     fleet_row_write(&w, row);
-    write_blob(&w, row->report.ports);
-    write_blob(&w, row->report.token_hash);
+    write_later_report_fields(&w, LEVEL_FOURTH, &row->report);
+    return w.err;
+}
+
+enum err fleet_append_report_with_stray(const struct fleet_row *row, struct buf *to)
+{
+    struct writer w = writer_of(to);
+    fleet_row_write(&w, row);
+    write_later_report_fields(&w, LEVEL_SIXTH, &row->report);
     return w.err;
 }
 
 static void read_report(struct reader *r, uint16_t kind, struct fleet_row *ret_row)
 {
     fleet_row_read(r, ret_row);
-    if (kind == FLEET_CMD_REPORT_PORTS) {
-        ret_row->report.ports = read_blob(r, FLEET_PORTS_TEXT_MAX);
-        ret_row->report.token_hash = read_blob(r, FLEET_HASH_BYTES);
+    if (kind != FLEET_CMD_REPORT) {
+        read_later_report_fields(r, kind == FLEET_CMD_REPORT_PORTS ? LEVEL_FOURTH : LEVEL_SIXTH,
+                                 &ret_row->report);
     }
 }
 
@@ -379,6 +413,7 @@ enum err fleet_apply(struct apply *a, uint16_t kind, struct bytes body)
         return apply_node_offer(a, &r);
     case FLEET_CMD_REPORT:
     case FLEET_CMD_REPORT_PORTS:
+    case FLEET_CMD_REPORT_STRAY:
         return apply_reports(a, kind, &r);
     case FLEET_CMD_AGAIN:
     case FLEET_CMD_AGAIN_FOURTH:

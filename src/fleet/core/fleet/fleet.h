@@ -43,8 +43,10 @@ enum {
     FLEET_CMD_DEPLOY_FIFTH = 0x1910,  /* a DEPLOY whose manifest may need feature level 5 */
     FLEET_CMD_VOLUME_OF_PROJECT = 0x1911, /* a VOLUME that also gives a new volume its owner */
     FLEET_CMD_VOLUMES = 0x1912,           /* see fleet_volume.h */
-    FLEET_CMD_PAUSE = 0x1913,       /* a FLEET_STOP order that also writes a FLEET_PAUSE row */
-    FLEET_CMD_DEPLOY_SIXTH = 0x1914 /* a DEPLOY whose manifest may need feature level 6 */
+    FLEET_CMD_PAUSE = 0x1913,        /* a FLEET_STOP order that also writes a FLEET_PAUSE row */
+    FLEET_CMD_DEPLOY_SIXTH = 0x1914, /* a DEPLOY whose manifest may need feature level 6 */
+    /* a REPORT_PORTS with `stray_databases` and `captured_volume` */
+    FLEET_CMD_REPORT_STRAY = 0x1915
 };
 
 enum {
@@ -304,6 +306,10 @@ struct fleet_instance_report {
     struct bytes ports;
     /* The SHA-256 of the instance's token, or empty. Stored and dropped like `ports`. */
     struct bytes token_hash;
+    /* The paths of the databases outside volumes (rollout_stray.h). This field and the next need
+     * feature level 6: only a value of version 6 has them, and a restore drops them. */
+    struct bytes stray_databases;
+    struct bytes captured_volume; /* the volume into which they have been copied, or empty */
 };
 
 /* Begins the `text` of a stopping instance that keeps running for clients with cached lists. */
@@ -498,6 +504,8 @@ ERR_CHECKED enum err fleet_report_encode_begin(struct buf *to);
 /* Appends a FLEET_REPORT row with its `ports` to a REPORT_PORTS command, which starts like a
  * REPORT. */
 ERR_CHECKED enum err fleet_append_report_with_ports(const struct fleet_row *row, struct buf *to);
+/* Likewise, with all fields, for a REPORT_STRAY command. */
+ERR_CHECKED enum err fleet_append_report_with_stray(const struct fleet_row *row, struct buf *to);
 /* Starts a PLAN command. Follow it with one section per service (fleet_plan_begin_service_section),
  * each with rows to write (fleet_append_row) and to delete (fleet_plan_add_row_deletion).
  *

@@ -39,6 +39,7 @@ static const struct machine_kind FLEET[] = {
     {FLEET_CMD_VOLUMES, 5, "fleet_volumes", fleet_apply, NULL},
     {FLEET_CMD_PAUSE, 5, "fleet_pause", fleet_apply, NULL},
     {FLEET_CMD_DEPLOY_SIXTH, 6, "fleet_deploy_sixth", admit_deploy, NULL},
+    {FLEET_CMD_REPORT_STRAY, 6, "fleet_report_stray", fleet_apply, NULL},
 };
 
 static enum err admit_submission(struct apply *a, uint16_t kind, struct bytes body)

@@ -255,3 +255,10 @@ struct bytes manifest_find_contested_volume(const struct manifest *a, const stru
     }
     return BYTES_LITERAL("");
 }
+
+bool manifest_is_single_database(const struct manifest *m)
+{
+    return bytes_has_prefix(m->password.apply, BYTES_LITERAL(MANIFEST_RECIPE_COMMAND)) &&
+           m->volumes.count > 0 && m->place.replica_group.len == 0 && !m->backup.scratch &&
+           m->backup.staged.count == 0;
+}

@@ -17,6 +17,8 @@
 
 /* True for `database: postgres:VERSION` without `ha`. */
 bool manifest_is_single_postgres(const struct manifest *m);
+/* True for the server of a `database` without `ha`, and false for the copies that backups make. */
+bool manifest_is_single_database(const struct manifest *m);
 /* Returns the major version of a member of a database with `ha`, and otherwise an empty slice. */
 struct bytes manifest_member_version(const struct manifest *m);
 /* True if the cluster archives the write-ahead log of the service's first volume (ADR 0209).

@@ -541,6 +541,8 @@ static const struct shape_field FIELDS[] = {
      .most = UINT64_C(365) * 24 * 3600 * 1000},
     {FIELD(, password, 193, PART), .level = LEVEL_SIXTH, .part = &PASSWORD,
      .given = offsetof(struct manifest, password.given)},
+    {FIELD(, disposable, 196, TEXTS), .level = LEVEL_SIXTH, .items = MANIFEST_ITEMS_MAX,
+     .most = PATH_BYTES_MAX, .fault = manifest_validate_disposable},
     {FIELD(, borrowed_needs, 198, TEXTS), .level = LEVEL_SIXTH, .items = MANIFEST_ITEMS_MAX,
      .fault = validate_dependency},
     {VARIABLES(, variables, 199), .level = LEVEL_SIXTH},

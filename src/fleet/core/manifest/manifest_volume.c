@@ -200,6 +200,21 @@ const char *manifest_validate_covered_path(struct bytes text)
                  "db/app.sqlite, without \"..\" or a trailing slash";
 }
 
+const char *manifest_validate_disposable(struct bytes text)
+{
+    return is_normalized_path(text) && bytes_find(text, '*') + 1 >= text.len
+               ? NULL
+               : "expected a file or a directory such as /tmp/cache.db or var/cache, without "
+                 "\".\", \"..\" or a trailing slash; \"*\" may only be the last character";
+}
+
+bool manifest_disposable_covers(struct bytes entry, struct bytes path)
+{
+    const struct bytes fixed = bytes_of(entry.data, bytes_find(entry, '*'));
+    return bytes_has_prefix(path, fixed) &&
+           (fixed.len < entry.len || path.len == fixed.len || path.data[fixed.len] == '/');
+}
+
 static const char *validate_writable_dirs(const struct manifest *m)
 {
     if (m->writable.count > 0 && manifest_is_container(m)) {

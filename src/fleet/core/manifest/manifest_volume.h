@@ -49,10 +49,15 @@ static inline bool manifest_is_single_instance(const struct manifest *manifest)
     return manifest->exclusive || manifest_is_sole_writer(manifest);
 }
 
+/* True if the entry of `disposable` is `path` or one of its directories, or if the entry ends with
+ * "*" and `path` begins with the rest. */
+bool manifest_disposable_covers(struct bytes entry, struct bytes path);
+
 /* Return a message that says why one entry, or the list as a whole, is invalid; otherwise NULL. */
 shape_fault_fn manifest_validate_volume;
 shape_fault_fn manifest_validate_writable;
 shape_fault_fn manifest_validate_covered_path;
+shape_fault_fn manifest_validate_disposable;
 const char *manifest_validate_volumes(const struct manifest *manifest);
 
 #endif

@@ -11,6 +11,7 @@ core_sources += files(
   'rollout_capacity.c',
   'rollout_reconcile.c',
   'rollout_sidecar.c', 'rollout_step.c',
+  'rollout_stray.c',
   'rollout_volume.c',
   'rollout_evaluation.c',
 )

@@ -3,6 +3,7 @@
 #include "rollout/rollout_priv.h"
 
 #include "lifecycle/lifecycle_worker.h"
+#include "rollout/rollout_stray.h"
 
 enum {
     /* a release fails after this many attempts in which a node reported that it cannot start the
@@ -258,9 +259,25 @@ static struct bytes find_deadline_failure(struct rollout_service_evaluation *eva
                           BYTES_PRINT(what));
 }
 
+/* The API rejects such a release too, but it sees neither the releases that a new secret causes,
+ * nor a database that appears later. Once the promotion has begun, failing would lose data too. */
+static struct bytes find_discarded_database(struct rollout_service_evaluation *eval)
+{
+    const struct rollout_release *candidate = eval->candidate;
+    struct err_note note;
+    if (candidate->row.phase > FLEET_CANARY || rollout_has_run_before(eval, candidate)) {
+        return BYTES_LITERAL("");
+    }
+    const enum err err =
+        rollout_stray_check(eval->round->input->txn, &candidate->row, candidate->manifest, &note);
+    (void)rollout_record_error(eval->round, err_ignore(err, ERR_CONFLICT));
+    return err == ERR_CONFLICT ? ROLLOUT_FORMAT(eval, "%s", note.text) : BYTES_LITERAL("");
+}
+
 struct bytes rollout_find_candidate_failure(struct rollout_service_evaluation *eval)
 {
     struct bytes failure = rollout_find_primary_failure(eval);
+    failure = failure.len > 0 ? failure : find_discarded_database(eval);
     failure = failure.len > 0 ? failure : find_instance_failure(eval);
     failure = failure.len > 0 ? failure : find_test_failure(eval);
     failure = failure.len > 0 ? failure : find_traffic_failure(eval);

@@ -15,6 +15,7 @@
  *   rollout_capacity.c         tracks the free capacity of nodes, and places instances
  *   rollout_sidecar.c          keeps one sidecar beside each instance of another service
  *   rollout_volume.c           keeps instances on the node of their volumes
+ *   rollout_stray.c            finds the databases that a release would discard
  *   rollout_anonymous.c        places instances with their predecessors' anonymous volumes
  *   rollout_instance.c         has the predicates on one instance, and deletes obsolete rows
  *   rollout_evaluation.c       maintains the state of one evaluation, for all the files above */

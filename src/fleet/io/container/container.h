@@ -91,6 +91,10 @@ bool container_has_lost_primary(const struct container *container);
 /* True if the container of the process `monitor` listens for TCP on a non-loopback
  * address. */
 bool container_has_listener(pid_t monitor);
+/* True if a client outside that container has connected to it over TCP in its current run. */
+bool container_has_had_client(pid_t monitor);
+/* Opens the root directory of that container. Returns -1 on failure. */
+int container_open_root(pid_t monitor);
 /* Starts one run, with the caller's standard input and output, and returns the PID of its process
  * 1. The caller must be process 1 of a new PID namespace, and its working directory must be the
  * shims' directory. The caller becomes the container's parent, is moved to a new mount namespace,

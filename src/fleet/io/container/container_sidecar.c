@@ -4,6 +4,7 @@
  * grandchild of that process that has the user IDs of a container. Source: proc(5). */
 #include "container/container_priv.h"
 
+#include "bytes/buf_local.h"
 #include "text/text.h"
 
 #include <errno.h>
@@ -144,4 +145,33 @@ bool container_has_listener(pid_t monitor)
 {
     const pid_t init = find_child(monitor, is_connected_container);
     return init > 0 && (lists_listener(init, "tcp") || lists_listener(init, "tcp6"));
+}
+
+/* A connection within the container counts as both an active and a passive open, and one that is
+ * refused as an active open and a failed attempt. Source: RFC 4022. */
+bool container_has_had_client(pid_t monitor)
+{
+    enum {
+        ACTIVE_OPENS = 4,
+        PASSIVE_OPENS,
+        ATTEMPT_FAILS,
+        COUNTERS
+    };
+
+    long long counters[COUNTERS] = {0};
+    BUF_LOCAL(text, CONTAINER_PROC_FILE_MAX);
+    const pid_t init = find_child(monitor, is_connected_container);
+    char *at = strstr(container_read_proc_file(init, "net/snmp", &text), "\nTcp: 1 ");
+    for (size_t i = 0; i < COUNTERS && at != NULL; i++) {
+        counters[i] = strtoll(i == 0 ? at + strlen("\nTcp:") : at, &at, 10);
+    }
+    return counters[PASSIVE_OPENS] + counters[ATTEMPT_FAILS] > counters[ACTIVE_OPENS];
+}
+
+int container_open_root(pid_t monitor)
+{
+    char path[48];
+    (void)snprintf(path, sizeof(path), "/proc/%d/root",
+                   (int)find_child(monitor, is_connected_container));
+    return open(path, O_PATH | O_DIRECTORY | O_CLOEXEC);
 }

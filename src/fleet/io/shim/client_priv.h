@@ -56,7 +56,7 @@ struct shim {
     char name[SHIM_NAME_MAX + 1];
     struct buf metadata;
     struct shim_status status;
-    struct buf text;
+    struct buf text; /* has the texts of `status` */
     bool is_found; /* true if an earlier server started the shim, possibly with other privileges */
     /* enum wire_missing_feature bits: features unavailable to the shim; used only if `is_found` */
     uint32_t missing_features;

@@ -13,6 +13,11 @@
 #define EXEC_TUNNEL_KIND "exec"
 /* A tunnel to an instance's main port, for `flotilla connect`. The argument is its ID blob. */
 #define PORT_TUNNEL_KIND "port"
+/* A tunnel for `flotilla volume capture`. The argument is three blobs: the instance's ID, the
+ * volume, and the directory to copy, which may be empty. The shim freezes the instance, and sends
+ * the pieces of volume_stray_pack, an empty piece, and a piece with an error message or without
+ * one. If the CLI then sends a byte, the instance's run ends. Otherwise the instance resumes. */
+#define CAPTURE_TUNNEL_KIND "capture"
 
 enum {
     EXEC_HEAD_BYTES = 5,

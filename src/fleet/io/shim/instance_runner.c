@@ -15,7 +15,6 @@
 #include <signal.h>
 #include <stdio.h>
 #include <sys/ioctl.h>
-#include <sys/resource.h>
 #include <sys/socket.h>
 #include <sys/stat.h>
 #include <sys/timerfd.h>
@@ -301,7 +300,7 @@ void runner_read_notify(struct instance_runner *runner)
     }
 }
 
-/* ---- leases and usage ------------------------------------------------------------------------ */
+/* ---- leases ---------------------------------------------------------------------------------- */
 
 /* Returns the time at which the lease expires, after which no process of the instance may run. */
 static clk_ns lease_end(const struct instance_runner *runner)
@@ -329,32 +328,6 @@ void runner_set_timer(int timer, clk_ns at)
     (void)timerfd_settime(timer, TFD_TIMER_ABSTIME, &when, NULL);
 }
 
-static void measure_usage(struct instance_runner *runner)
-{
-    const struct cgroup *group = &runner->context.cgroup;
-    struct shim_status *status = &runner->status;
-    struct rusage reaped = {0};
-    (void)getrusage(RUSAGE_CHILDREN, &reaped);
-    clk_ns cpu = CLK_S(reaped.ru_utime.tv_sec + reaped.ru_stime.tv_sec) +
-                 CLK_US(reaped.ru_utime.tv_usec + reaped.ru_stime.tv_usec);
-    uint64_t memory = 0;
-    /* A restart of the server disables the controllers for a moment (ADR 0051). */
-    const bool is_charged = cgroup_has_controller(group, CGROUP_MEMORY) &&
-                            cgroup_memory_generation(group) == runner->memory_generation;
-    if (!cgroup_has_controller(group, CGROUP_CPU_TIME) || !is_charged) {
-        launch_measure_usage(runner->main.group, &cpu, &memory);
-    }
-    cpu = cgroup_has_controller(group, CGROUP_CPU_TIME) ? cgroup_cpu_time(group) : cpu;
-    status->cpu = cpu > status->cpu ? cpu : status->cpu;
-    status->memory = max_u64(cgroup_memory_usage(group), is_charged ? 0 : memory);
-    status->disk = runner->disk.bytes;
-    if (!status->has_listener && is_container(runner) && status->state == SHIM_RUNNING) {
-        status->has_listener = container_has_listener(runner->main.pid);
-    }
-    status->measured = shim_time_since_boot();
-    runner->is_unreported = true;
-}
-
 void runner_apply_server_request(struct instance_runner *runner,
                                  const struct wire_control_request *control)
 {
@@ -376,7 +349,7 @@ void runner_apply_server_request(struct instance_runner *runner,
     }
     if (control->measure > own->measure) {
         own->measure = control->measure;
-        measure_usage(runner);
+        runner_measure_usage(runner);
     }
     if (control->node_memory != runner->context.spec.node_memory &&
         runner->status.state < SHIM_ENDED) {
@@ -391,9 +364,10 @@ void runner_apply_server_request(struct instance_runner *runner,
 
 static void clean_up_and_enter_final_state(struct instance_runner *runner, enum shim_state state)
 {
-    measure_usage(runner);
+    runner_measure_usage(runner);
     runner->status.memory = 0;
     file_tree_close(&runner->disk.walk);
+    file_tree_close(&runner->stray.scan.walk);
     shared_growth_close(&runner->disk.shared);
     cgroup_close(&runner->context.cgroup);
     cgroup_close(&runner->context.services_cgroup);
@@ -455,6 +429,7 @@ static void start_run(struct instance_runner *runner)
         .output = {runner->streams[0].pipe[1], runner->streams[1].pipe[1]},
         .is_main = true,
         .lease_timer = runner->lease_timer};
+    stray_begin_run(runner);
     runner->was_overdue = false;
     runner->oom_kills = cgroup_oom_kills(&runner->context.cgroup);
     runner->memory_generation = cgroup_memory_generation(&runner->context.cgroup);
@@ -497,6 +472,9 @@ static void enter_stopping_state(struct instance_runner *runner)
     }
     wire_close_fd(&runner->sessions[0]);
     wire_close_fd(&runner->sessions[1]);
+    if (runner->stray.capture != 0) {
+        (void)kill(runner->stray.capture, SIGKILL);
+    }
     runner->status.ready = false;
     enter_state(runner, SHIM_STOPPING);
 }
@@ -578,6 +556,15 @@ static void on_run_finished(struct instance_runner *runner)
         evict_instance(runner);
         return;
     }
+    if (status->captured_volume.len > 0 && !runner->control.stop) {
+        buf_clear(&runner->text);
+        add_notice_to_output(runner, "the databases were copied into a volume: deploy a release "
+                                     "that uses it");
+        status->cause = SHIM_NOT_ENDED;
+        runner->until = CLK_NEVER;
+        enter_state(runner, SHIM_BACKING_OFF);
+        return;
+    }
     bool succeeded = status->cause == SHIM_EXITED && status->exit_code == 0;
     if (runner->control.stop || spec->when == SHIM_NEVER ||
         (spec->when == SHIM_ON_FAILURE && succeeded)) {
@@ -598,6 +585,13 @@ static void on_run_finished(struct instance_runner *runner)
     enter_state(runner, SHIM_BACKING_OFF);
 }
 
+static void stop_run_at_once(struct instance_runner *runner, enum shim_exit_cause cause)
+{
+    enter_stopping_state(runner);
+    runner->cause = cause;
+    runner->until = 0;
+}
+
 void runner_reap_children(struct instance_runner *runner)
 {
     siginfo_t info = {0};
@@ -611,6 +605,12 @@ void runner_reap_children(struct instance_runner *runner)
                 on_probe_ended(&runner->probes[i], &info);
             }
         }
+        if (info.si_pid == runner->stray.capture) {
+            feed_watchdog(runner);
+            if (stray_end_capture(runner, info.si_code == CLD_EXITED && info.si_status == 0)) {
+                stop_run_at_once(runner, SHIM_NOT_ENDED);
+            }
+        }
         runner->main.group = info.si_pid == runner->main.group ? 0 : runner->main.group;
         (void)waitpid(info.si_pid, NULL, 0);
     }
@@ -619,13 +619,6 @@ void runner_reap_children(struct instance_runner *runner)
     } else if (runner->status.state == SHIM_STOPPING && runner->is_killed) {
         kill_remaining_processes(runner);
     }
-}
-
-static void stop_run_at_once(struct instance_runner *runner, enum shim_exit_cause cause)
-{
-    enter_stopping_state(runner);
-    runner->cause = cause;
-    runner->until = 0;
 }
 
 /* Kills the run without a grace period if it endangers the node. Returns the next deadline. */
@@ -647,7 +640,7 @@ static clk_ns step_running(struct instance_runner *runner, clk_ns now)
 {
     clk_ns timeout = runner->context.spec.timeout;
     clk_ns due = timeout > 0 ? clk_add_saturating(runner->status.started, timeout) : CLK_NEVER;
-    due = min_u64(due, runner->watchdog_at);
+    due = min_u64(due, runner->status.is_frozen ? CLK_NEVER : runner->watchdog_at);
     const bool has_lost_primary =
         is_sidecar(runner) && container_has_lost_primary(&runner->context.container);
     if (runner->control.stop) {
@@ -659,6 +652,7 @@ static clk_ns step_running(struct instance_runner *runner, clk_ns now)
     } else if (now >= due) {
         stop_run(runner, SHIM_TIMED_OUT, now);
     } else {
+        due = min_u64(due, stray_step(runner));
         due = min_u64(due, check_disk_and_memory_guards(runner, now));
     }
     for (int i = 0; i < SHIM_PROBES; i++) {

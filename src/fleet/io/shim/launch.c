@@ -9,6 +9,7 @@
 #include "mem/mem.h"
 #include "process/crash.h"
 #include "process/descriptors.h"
+#include "process/stall.h"
 #include "shell_command/shell_command.h"
 #include "text/text.h"
 
@@ -40,6 +41,8 @@ enum {
     /* initial soft limit on open files; programs that use select(2) depend on this value */
     FILES_AT_FIRST = 1024,
     STAT_BYTES_MAX = 8192,
+    FREEZE_ROUNDS = 500,
+    FREEZE_ROUND_MS = 10,
     DESCENDANTS_BYTES_MAX = 64 * 1024, /* the PIDs of at least 8,000 processes, as text */
     /* field indexes in /proc/pid/stat, counted after the name: CPU times (fields 14 to 17) and RSS
      * (field 24) */
@@ -50,6 +53,8 @@ enum {
 
 /* differs from every signal that can be configured as a stop signal */
 #define SIGNAL_DISMISS SIGRTMIN
+
+#define WARDEN_NAME "flotilla-warden"
 
 /* ---- in the child ---------------------------------------------------------------------------- */
 
@@ -341,7 +346,7 @@ static _Noreturn void run_lease_watchdog_process(const struct instance_context *
     (void)sigemptyset(&signals);
     (void)sigaddset(&signals, SIGCHLD);
     (void)sigaddset(&signals, SIGNAL_DISMISS);
-    (void)prctl(PR_SET_NAME, "flotilla-warden");
+    (void)prctl(PR_SET_NAME, WARDEN_NAME);
     (void)setpgid(0, 0);
     struct pollfd polls[] = {{.fd = dup2(shim, 0), .events = POLLIN},
                              {.fd = dup2(lease_timer, 1), .events = POLLIN},
@@ -579,6 +584,61 @@ void launch_list_descendants(struct buf *ret_pids)
     for (size_t at = 0; at < ret_pids->len;) {
         list_children(next_listed_pid(ret_pids, &at), ret_pids);
     }
+}
+
+static bool are_threads_stopped(pid_t pid)
+{
+    char text[256];
+    bool is_stopped = true;
+    (void)snprintf(text, sizeof(text), "/proc/%d/task", (int)pid);
+    DIR *tasks = opendir(text);
+    for (pid_t task = launch_next_pid(tasks); task > 0; task = launch_next_pid(tasks)) {
+        const char *end = strrchr(stall_read_task_file(task, "stat", text, sizeof(text)), ')');
+        is_stopped &= end == NULL || end[1] == '\0' || strchr("TtZX", end[2]) != NULL;
+    }
+    return is_stopped;
+}
+
+/* These processes enforce the lease, so they must keep running. */
+static bool is_warden_or_monitor(pid_t pid)
+{
+    char name[32];
+    (void)stall_read_task_file(pid, "comm", name, sizeof(name));
+    return strcmp(name, WARDEN_NAME "\n") == 0 || strcmp(name, CONTAINER_MONITOR_NAME "\n") == 0;
+}
+
+/* Returns true if all of them were stopped already. */
+static bool signal_descendants(int signal)
+{
+    struct buf list;
+    bool were_stopped = true;
+    launch_list_descendants(&list);
+    for (size_t at = 0; at < list.len;) {
+        const pid_t pid = next_listed_pid(&list, &at);
+        if (!is_warden_or_monitor(pid)) {
+            were_stopped &= are_threads_stopped(pid);
+            (void)kill(pid, signal);
+        }
+    }
+    were_stopped &= list.len > 0; /* some kernels list no children */
+    buf_done(&list);
+    return were_stopped;
+}
+
+/* A process may fork before its signal arrives, so two rounds in a row must find all stopped. */
+bool launch_freeze_descendants(void)
+{
+    int quiet_rounds = 0;
+    for (int i = 0; i < FREEZE_ROUNDS && quiet_rounds < 2; i++) {
+        quiet_rounds = signal_descendants(SIGSTOP) ? quiet_rounds + 1 : 0;
+        (void)poll(NULL, 0, FREEZE_ROUND_MS);
+    }
+    return quiet_rounds == 2;
+}
+
+void launch_resume_descendants(void)
+{
+    (void)signal_descendants(SIGCONT);
 }
 
 void launch_measure_usage(pid_t group, clk_ns *cpu, uint64_t *memory)

@@ -8,6 +8,7 @@
 
 #include <inttypes.h>
 #include <stdio.h>
+#include <sys/resource.h>
 #include <sys/statvfs.h>
 #include <time.h>
 #include <unistd.h>
@@ -457,4 +458,33 @@ enum err memory_guard_check(const struct instance_context *context, clk_ns *chec
                         "memory, and this instance uses %" PRIu64 " MiB without a limit. Use less "
                         "memory, or set limit.memory to reserve it",
                         context->node_memory / MIB, own / MIB);
+}
+
+/* ---- usage ----------------------------------------------------------------------------------- */
+
+void runner_measure_usage(struct instance_runner *runner)
+{
+    const struct cgroup *group = &runner->context.cgroup;
+    struct shim_status *status = &runner->status;
+    struct rusage reaped = {0};
+    (void)getrusage(RUSAGE_CHILDREN, &reaped);
+    clk_ns cpu = CLK_S(reaped.ru_utime.tv_sec + reaped.ru_stime.tv_sec) +
+                 CLK_US(reaped.ru_utime.tv_usec + reaped.ru_stime.tv_usec);
+    uint64_t memory = 0;
+    /* A restart of the server disables the controllers for a moment (ADR 0051). */
+    const bool is_charged = cgroup_has_controller(group, CGROUP_MEMORY) &&
+                            cgroup_memory_generation(group) == runner->memory_generation;
+    if (!cgroup_has_controller(group, CGROUP_CPU_TIME) || !is_charged) {
+        launch_measure_usage(runner->main.group, &cpu, &memory);
+    }
+    cpu = cgroup_has_controller(group, CGROUP_CPU_TIME) ? cgroup_cpu_time(group) : cpu;
+    status->cpu = cpu > status->cpu ? cpu : status->cpu;
+    status->memory = max_u64(cgroup_memory_usage(group), is_charged ? 0 : memory);
+    status->disk = runner->disk.bytes;
+    if (!status->has_listener && container_spec_is_set(&runner->context.spec.container) &&
+        status->state == SHIM_RUNNING) {
+        status->has_listener = container_has_listener(runner->main.pid);
+    }
+    status->measured = shim_time_since_boot();
+    runner->is_unreported = true;
 }

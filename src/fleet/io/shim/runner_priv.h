@@ -6,7 +6,7 @@
  *   instance_context.c   what all runs share: user, cgroup, secret files
  *   service_user.c       the user that is allocated for a service
  *   state_directory.c    $STATE_DIRECTORY
- *   volumes.c            the instance's volumes
+ *   volumes.c            the instance's volumes, and its databases outside them
  *   mount_namespace.c    the instance's mounts
  *   container_monitor.c  an instance that is a container
  *   exec.c               commands that `flotilla exec` runs in the instance
@@ -25,6 +25,7 @@
 #include "shim/wire.h"
 #include "stack_trace/stack_trace.h"
 #include "volume/volume.h"
+#include "volume/volume_stray.h"
 
 #include <dirent.h>
 
@@ -140,6 +141,18 @@ struct running_probe {
     bool is_unreported;
 };
 
+/* The search for an instance's stray databases (rollout_stray.h), and their capture. */
+struct stray_watch {
+    struct buf databases; /* the result of the last scan */
+    clk_ns scan_at;
+    size_t places_entered; /* by the scan in progress */
+    bool is_in_shared_tmp;
+    clk_ns cpu;                         /* that this scan has used */
+    pid_t capture;                      /* the process of a capture in progress, or 0 */
+    char volume[MANIFEST_NAME_MAX + 1]; /* of the last capture */
+    struct volume_stray_scan scan;
+};
+
 /* The state machine of one instance, owned by the shim's main loop. shim.h has the states.
  *
  * Invariants:
@@ -167,6 +180,7 @@ struct instance_runner {
     struct rnd rnd;
     struct instance_disk_usage_monitor disk;
     clk_ns memory_check_at;
+    struct stray_watch stray;
     struct err_note eviction; /* why the instance is evicted; empty if it is not */
     /* State of the current run of the command: */
     struct launched_process main;
@@ -314,6 +328,20 @@ void volumes_detach(struct instance_context *context);
 /* Both functions return false and set errno on failure. */
 bool volumes_exist(const struct instance_context *context);
 bool volumes_set_env_variables(const struct instance_context *context);
+/* Call this before each run. */
+void stray_begin_run(struct instance_runner *runner);
+/* Does the part of the scan that is due, and returns the time of the next part. */
+clk_ns stray_step(struct instance_runner *runner);
+/* Starts a capture (exec.h) that talks over the socket `caller`. The socket is borrowed. */
+void stray_start_capture(struct instance_runner *runner, const struct wire_capture_request *request,
+                         int caller);
+/* Call this when the capture's process has exited. Returns true if the run must be killed. */
+bool stray_end_capture(struct instance_runner *runner, bool has_succeeded);
+
+/* ---- resource_guard.c ------------------------------------------------------------------------ */
+
+/* Updates the CPU time, the memory and the disk space in the runner's status. */
+void runner_measure_usage(struct instance_runner *runner);
 
 /* ---- launch.c -------------------------------------------------------------------------------- */
 
@@ -370,6 +398,9 @@ void launch_kill_children(bool (*is_spared)(pid_t child));
 /* Initializes `ret_pids` with the PIDs of the shim's descendants, each followed by a space. The
  * caller frees the buffer. */
 void launch_list_descendants(struct buf *ret_pids);
+/* Stops the instance's processes with SIGSTOP. Returns false if one keeps running for seconds. */
+bool launch_freeze_descendants(void);
+void launch_resume_descendants(void);
 /* Adds the CPU time and resident memory of the shim's live descendants to `*cpu` and `*memory`. The
  * shim is a subreaper, so daemons remain its descendants. If the kernel does not list children
  * (CONFIG_PROC_CHILDREN), only the process group `group` is measured. */

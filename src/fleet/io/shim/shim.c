@@ -62,7 +62,7 @@ static struct shim *add_shim(struct shim_manager *shims, struct bytes name)
     shim->state_lock = -1;
     memcpy(shim->name, name.data, name.len);
     buf_init(&shim->metadata, 2 * (size_t)SHIM_METADATA_MAX);
-    buf_init(&shim->text, SHIM_TEXT_MAX);
+    buf_init(&shim->text, 3 * (size_t)SHIM_TEXT_MAX);
     list_push_back(&shims->all, &shim->in_all);
     link_schedule_io(shim);
     return shim;

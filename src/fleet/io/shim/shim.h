@@ -148,6 +148,8 @@ struct shim_spec {
     uint64_t node_memory;
     /* ID of the router's hosts file that a process sees as /etc/hosts; 0 for the machine's own */
     uint32_t hosts_file;
+    struct bytes disposable; /* the entries of that key, each followed by a line feed */
+    bool watches_clients;    /* true for a database whose first client is noted in its volume */
 };
 
 /* Returns the ID that the dedicated user of `service` has unless another service had it first. */
@@ -209,6 +211,11 @@ struct shim_status {
     /* Set while the instance has no processes: the reason why it cannot start, or the tail of the
      * last run's output. */
     struct bytes text;
+    bool is_unused;               /* see volume_is_unused; only with `watches_clients` */
+    bool is_frozen;               /* true while a capture has stopped the processes */
+    struct bytes stray_databases; /* see rollout_stray.h */
+    /* The volume of a finished capture. The instance then stays in SHIM_BACKING_OFF. */
+    struct bytes captured_volume;
 };
 
 struct shim_probe_result {
@@ -320,6 +327,9 @@ ERR_CHECKED enum err shim_run_update(struct shim *shim, const struct shim_env_va
 /* Asks the shim to serve an exec session (exec.h) on `socket`, which is borrowed. Errors: ERR_FULL,
  * ERR_CLOSED. */
 ERR_CHECKED enum err shim_send_exec_socket(struct shim *shim, int socket);
+/* Likewise, for a capture (exec.h). */
+ERR_CHECKED enum err shim_send_capture_socket(struct shim *shim, struct bytes volume,
+                                              struct bytes directory, int socket);
 
 /* These values are exchanged between different versions of Flotilla and must not change. */
 enum shim_volume_action {

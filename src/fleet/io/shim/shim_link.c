@@ -6,6 +6,7 @@
 #include "shim/client_priv.h"
 #include "shim/runner_priv.h"
 
+#include "manifest/manifest.h"
 #include "mem/mem.h"
 #include "network/router.h"
 #include "process/watchdog.h"
@@ -287,12 +288,23 @@ static enum err send_pending_control_and_probes(struct shim *shim)
     return err;
 }
 
-enum err shim_send_exec_socket(struct shim *shim, int socket)
+static enum err send_socket(struct shim *shim, const struct wire_message *message, int socket)
 {
     return shim->link == NULL || shim->cleanups > 0
                ? ERR_CLOSED
-               : wire_send(shim->link->fd, &(struct wire_message){.kind = WIRE_EXEC},
-                           &(struct wire_passed_fds){{socket}, 1});
+               : wire_send(shim->link->fd, message, &(struct wire_passed_fds){{socket}, 1});
+}
+
+enum err shim_send_exec_socket(struct shim *shim, int socket)
+{
+    return send_socket(shim, &(struct wire_message){.kind = WIRE_EXEC}, socket);
+}
+
+enum err shim_send_capture_socket(struct shim *shim, struct bytes volume, struct bytes directory,
+                                  int socket)
+{
+    const struct wire_message message = {.kind = WIRE_CAPTURE, .capture = {volume, directory}};
+    return send_socket(shim, &message, socket);
 }
 
 bool shim_ping(struct shim *shim)
@@ -396,6 +408,22 @@ struct shim_origin shim_find_origin(const struct shim *shim)
     return origin;
 }
 
+/* Copies the texts out of the received packet. */
+static void keep_status_texts(struct shim *shim)
+{
+    struct shim_status *status = &shim->status;
+    struct bytes *texts[] = {&status->text, &status->stray_databases, &status->captured_volume};
+    const size_t limits[] = {SHIM_TEXT_MAX, SHIM_TEXT_MAX, MANIFEST_NAME_MAX};
+    buf_done(&shim->text);
+    for (size_t i = 0; i < COUNT_OF(texts); i++) {
+        texts[i]->len = texts[i]->len <= limits[i] ? texts[i]->len : 0;
+        CHECK_OK(buf_append(&shim->text, *texts[i]));
+    }
+    for (size_t i = 0, at = 0; i < COUNT_OF(texts); at += texts[i++]->len) {
+        texts[i]->data = texts[i]->len > 0 ? shim->text.data + at : (const uint8_t *)"";
+    }
+}
+
 static void handle_shim_status(struct shim *shim, const struct wire_status_message *received)
 {
     struct shim_manager *shims = shim->shims;
@@ -411,9 +439,7 @@ static void handle_shim_status(struct shim *shim, const struct wire_status_messa
     if (shim->control.acknowledged > status->acknowledged) {
         status->acknowledged = shim->control.acknowledged;
     }
-    buf_done(&shim->text);
-    status->text =
-        buf_append(&shim->text, status->text) == ERR_OK ? buf_bytes(&shim->text) : bytes_of("", 0);
+    keep_status_texts(shim);
     shim->pause = 0;
     uint32_t *missing = shim->is_found ? &shim->missing_features : &shims->missing_features;
     if ((received->missing_features & ~*missing) != 0) {

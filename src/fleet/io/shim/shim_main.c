@@ -234,6 +234,8 @@ static void receive_server_messages(struct shim_process *self)
             runner_start_probe(&self->runner, &message.probe);
         } else if (err == ERR_OK && message.kind == WIRE_EXEC && fds.count == 1) {
             runner_start_exec_session(&self->runner, fds.fds[0]);
+        } else if (err == ERR_OK && message.kind == WIRE_CAPTURE && fds.count == 1) {
+            stray_start_capture(&self->runner, &message.capture, fds.fds[0]);
         }
         wire_fds_close(&fds);
     }
@@ -258,6 +260,7 @@ static enum err send_status_if_changed(struct shim_process *self)
     status->acknowledged = spool->acknowledged;
     status->dropped = spool->dropped;
     status->is_traffic_recognized = runner->context.is_traffic_recognized;
+    status->stray_databases = buf_bytes(&runner->stray.databases);
     if (status->pid == 0) {
         status->text = output_tail_get(&runner->text);
     }

@@ -1,20 +1,37 @@
 /* Connects volumes (volume.h) to the spawner and the shims: the jobs that the server has the
- * spawner run on volumes, and the volumes of an instance.
+ * spawner run on volumes, the volumes of an instance, and the databases that it keeps outside them.
  *
  * The server sends only the name of a directory. The process that uses it derives the path. */
 #include "shim/client_priv.h"
 #include "shim/runner_priv.h"
 
+#include "bytes/buf_local.h"
+#include "file/file.h"
+#include "manifest/manifest_container.h"
 #include "mem/mem.h"
+#include "process/descriptors.h"
 #include "process/program.h"
+#include "text/text.h"
 #include "volume/volume_live.h"
+#include "writable/writable.h"
 
 #include <errno.h>
 #include <fcntl.h>
+#include <grp.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <sys/socket.h>
+#include <time.h>
 #include <unistd.h>
+
+#define SCAN_PAUSE       CLK_S(5)
+#define SCAN_PAUSE_EARLY CLK_MS(500) /* programs usually create their database when they start */
+#define SCAN_EARLY_FOR   CLK_S(15)
+
+enum {
+    SCAN_ENTRIES_AT_ONCE = 512,
+    SCAN_PAUSE_FACTOR = 250 /* a scan is followed by a pause of this many times its CPU time */
+};
 
 /* Indexes of the descriptors that accompany a VOLUME request. */
 enum {
@@ -178,6 +195,9 @@ enum err volumes_attach(struct instance_context *context, uid_t owner, struct er
                                  BYTES_PRINT(context->spec.volumes[i].name));
         }
     }
+    if (context->spec.watches_clients && context->spec.volume_count > 0) {
+        volume_mark_unused_if_empty(context->volumes);
+    }
     return ERR_OK;
 }
 
@@ -206,4 +226,316 @@ bool volumes_set_env_variables(const struct instance_context *context)
         ok = ok && setenv(name, context->volumes[i].path, 0) == 0;
     }
     return ok;
+}
+
+/* ---- stray databases ------------------------------------------------------------------------- */
+
+/* The places that a scan visits, in this order. A container's tmpfs mounts follow them. */
+enum stray_place {
+    PLACE_STATE,
+    PLACE_FILES, /* a container's writable layer, or what a process can write to in its release */
+    PLACE_TMP,
+    PLACE_VAR_TMP,
+    PLACE_TMPFS
+};
+
+static bool has_mount_namespace(const struct instance_context *context)
+{
+    return context->mount_fds.count == MOUNT_FDS;
+}
+
+/* Returns false if there is no such place. */
+static bool enter_place_of_container(struct instance_runner *runner, size_t place)
+{
+    struct volume_stray_scan *scan = &runner->stray.scan;
+    char path[PATH_MAX];
+    if (place <= PLACE_FILES) {
+        container_format_storage_dir(runner->context.tag, path);
+        int storage = open(path, FILE_TREE_DIR_FLAGS);
+        volume_stray_enter(scan, storage, place == PLACE_STATE ? "state" : "run/upper",
+                           bytes_of_str(place == PLACE_STATE ? CONTAINER_STATE "/" : "/"));
+        wire_close_fd(&storage);
+    }
+    struct bytes list = runner->context.spec.container.tmpfs;
+    struct bytes entry = {NULL, 0};
+    for (size_t i = PLACE_TMPFS; i <= place; i++) {
+        if (!container_next_list_item(&list, &entry)) {
+            return false;
+        }
+    }
+    if (entry.len > 0) {
+        const struct bytes target = manifest_split_at_separator(entry, ':').first;
+        int root = container_open_root(runner->main.pid);
+        int dir = writable_open_directory(root, bytes_from(target, 1), false);
+        (void)snprintf(path, sizeof(path), "%.*s/", BYTES_PRINT(target));
+        volume_stray_enter(scan, dir, ".", bytes_of_str(path));
+        wire_close_fd(&dir);
+        wire_close_fd(&root);
+    }
+    return true;
+}
+
+static bool enter_place_of_process(struct instance_runner *runner, size_t place)
+{
+    const struct instance_context *context = &runner->context;
+    struct volume_stray_scan *scan = &runner->stray.scan;
+    char path[PATH_MAX];
+    runner->stray.is_in_shared_tmp = false;
+    if (place == PLACE_STATE && context->state != NULL) {
+        volume_stray_enter(scan, AT_FDCWD, context->state, BYTES_LITERAL(ROLLOUT_STRAY_STATE "/"));
+    } else if (place == PLACE_FILES && context->spec.dir.len > 0 && !has_mount_namespace(context)) {
+        volume_stray_enter(scan, context->dir, ".", BYTES_LITERAL(""));
+    } else if (place == PLACE_FILES && context->state != NULL) {
+        (void)snprintf(path, sizeof(path), "%s" RUNNER_PRIVATE_SUFFIX, context->state);
+        volume_stray_enter(scan, AT_FDCWD, path, BYTES_LITERAL(""));
+    } else if (place == PLACE_TMP && context->spec.private_tmp && has_mount_namespace(context)) {
+        volume_stray_enter(scan, context->mount_fds.fds[MOUNT_FD_ROOT], "tmp",
+                           BYTES_LITERAL("/tmp/"));
+    } else if ((place == PLACE_TMP || place == PLACE_VAR_TMP) && context->user.is_allocated) {
+        const char *shared = RUNNER_TEMPORARY_DIRS[place - PLACE_TMP];
+        (void)snprintf(path, sizeof(path), "%s/", shared);
+        volume_stray_enter(scan, AT_FDCWD, shared, bytes_of_str(path));
+        runner->stray.is_in_shared_tmp = true;
+    }
+    return place < PLACE_TMPFS;
+}
+
+/* True if the absolute path is in a volume, or in one of the places that a scan visits. */
+static bool is_known_path(const struct instance_context *context, struct bytes path)
+{
+    bool is_known =
+        (context->state != NULL && bytes_has_prefix(path, bytes_of_str(context->state))) ||
+        (context->spec.dir.len > 0 && bytes_has_prefix(path, context->spec.dir));
+    for (size_t i = 0; i < context->spec.volume_count; i++) {
+        is_known |= bytes_has_prefix(path, bytes_of_str(context->volumes[i].path));
+    }
+    return is_known || (context->spec.private_tmp && has_mount_namespace(context) &&
+                        bytes_has_prefix(path, BYTES_LITERAL("/tmp/")));
+}
+
+/* A user that the service shares with other programs may write anywhere, such as to its home
+ * directory. Only an open descriptor tells that a file there is the instance's. Such a file stays
+ * listed after it is closed. */
+static void visit_open_files(struct instance_runner *runner)
+{
+    struct volume_stray_scan *scan = &runner->stray.scan;
+    char path[PATH_MAX];
+    struct buf pids;
+    for (struct bytes list = buf_bytes(&runner->stray.databases), known;
+         rollout_stray_next(&list, &known);) {
+        if (known.data[0] == '/' && !is_known_path(&runner->context, known)) {
+            volume_stray_visit_path(scan, known);
+        }
+    }
+    launch_list_descendants(&pids);
+    for (struct manifest_text_pair at = {.second = buf_bytes(&pids)}; at.second.len > 0;) {
+        at = manifest_split_at_separator(at.second, ' ');
+        (void)snprintf(path, sizeof(path), "/proc/%.*s/fd", BYTES_PRINT(at.first));
+        (void)file_tree_enter(&scan->walk, AT_FDCWD, path);
+        for (struct file_tree_entry link; file_tree_next(&scan->walk, &link);) {
+            /* The mode of the link is that of the descriptor. */
+            const bool is_updated = (~link.status.st_mode & (S_IRUSR | S_IWUSR)) == 0;
+            const ssize_t len = is_updated ? readlinkat(link.parent, link.name, path, PATH_MAX) : 0;
+            if (len > 0 && path[0] == '/' &&
+                !is_known_path(&runner->context, bytes_of(path, (size_t)len))) {
+                volume_stray_visit_path(scan, bytes_of(path, (size_t)len));
+            }
+        }
+    }
+    buf_done(&pids);
+}
+
+static void finish_scan(struct instance_runner *runner)
+{
+    const struct instance_context *context = &runner->context;
+    struct stray_watch *watch = &runner->stray;
+    BUF_LOCAL(found, SHIM_TEXT_MAX);
+    if (!container_spec_is_set(&context->spec.container) && !context->user.is_allocated) {
+        visit_open_files(runner);
+    }
+    volume_stray_finish(&watch->scan, &found);
+    if (!bytes_eq(buf_bytes(&found), buf_bytes(&watch->databases))) {
+        buf_clear(&watch->databases);
+        CHECK_OK(buf_append(&watch->databases, buf_bytes(&found)));
+        runner->is_unreported = true;
+    }
+    if (runner->status.is_unused && container_has_had_client(runner->main.pid)) {
+        volume_mark_used(context->volumes);
+        runner->status.is_unused = false;
+        runner->is_unreported = true;
+    }
+    watch->places_entered = 0;
+}
+
+/* Returns true if the scan is complete. */
+static bool scan_next_entries(struct instance_runner *runner)
+{
+    struct stray_watch *watch = &runner->stray;
+    const bool is_container = container_spec_is_set(&runner->context.spec.container);
+    for (size_t i = 0; i < SCAN_ENTRIES_AT_ONCE; i++) {
+        struct file_tree_entry entry;
+        if (file_tree_next(&watch->scan.walk, &entry)) {
+            if (!watch->is_in_shared_tmp || entry.depth > 0 ||
+                state_is_temporary_file(&runner->context.user, &entry)) {
+                volume_stray_visit(&watch->scan, &entry);
+            }
+        } else if (!(is_container ? enter_place_of_container
+                                  : enter_place_of_process)(runner, watch->places_entered++)) {
+            finish_scan(runner);
+            return true;
+        }
+    }
+    return false;
+}
+
+static clk_ns read_cpu_time(void)
+{
+    struct timespec time = {0};
+    (void)clock_gettime(CLOCK_THREAD_CPUTIME_ID, &time);
+    return CLK_S(time.tv_sec) + (clk_ns)time.tv_nsec;
+}
+
+void stray_begin_run(struct instance_runner *runner)
+{
+    const struct shim_spec *spec = &runner->context.spec;
+    struct stray_watch *watch = &runner->stray;
+    if (runner->status.starts == 0) {
+        buf_init(&watch->databases, SHIM_TEXT_MAX);
+        watch->scan.disposable = spec->disposable;
+        (void)clock_gettime(CLOCK_REALTIME_COARSE, &watch->scan.started);
+    }
+    watch->scan_at = shim_time_since_boot() + SCAN_PAUSE_EARLY;
+    runner->status.is_unused = spec->watches_clients && spec->volume_count > 0 &&
+                               volume_is_unused(runner->context.volumes);
+}
+
+clk_ns stray_step(struct instance_runner *runner)
+{
+    struct stray_watch *watch = &runner->stray;
+    const clk_ns now = shim_time_since_boot();
+    if (now < watch->scan_at) {
+        return watch->scan_at;
+    }
+    const clk_ns before = read_cpu_time();
+    const bool is_complete = scan_next_entries(runner);
+    watch->cpu += read_cpu_time() - before;
+    if (is_complete) {
+        const bool is_early = now < runner->status.started + SCAN_EARLY_FOR;
+        watch->scan_at =
+            now + max_u64(is_early ? SCAN_PAUSE_EARLY : SCAN_PAUSE, SCAN_PAUSE_FACTOR * watch->cpu);
+        watch->cpu = 0;
+    }
+    return watch->scan_at;
+}
+
+/* ---- capturing stray databases --------------------------------------------------------------- */
+
+static int open_in_container(const void *root, struct bytes path)
+{
+    return writable_open_directory(*(const int *)root, bytes_from(path, 1), false);
+}
+
+/* The caller has the user and the mounts of the instance. */
+static int open_as_process(const void *state, struct bytes path)
+{
+    char text[PATH_MAX];
+    const bool is_in_state = bytes_has_prefix(path, BYTES_LITERAL(ROLLOUT_STRAY_STATE));
+    (void)snprintf(text, sizeof(text), "%s%.*s%s", is_in_state ? (const char *)state : "",
+                   BYTES_PRINT(bytes_from(path, is_in_state ? strlen(ROLLOUT_STRAY_STATE) : 0)),
+                   path.len > 0 ? "" : ".");
+    return open(text, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+}
+
+static enum err pack_frozen_instance(const struct instance_runner *runner, struct bytes directory,
+                                     int root, int to, struct err_note *note)
+{
+    const struct instance_context *context = &runner->context;
+    const struct instance_user *user = &context->user;
+    struct volume_stray_source source = {buf_bytes(&runner->stray.databases), directory,
+                                         open_in_container, &root};
+    if (container_spec_is_set(&context->spec.container)) {
+        return volume_stray_pack(&source, to, note);
+    }
+    if (!mount_namespace_enter(context) ||
+        (geteuid() == 0 && (setgroups(user->group_count, user->groups) != 0 ||
+                            setgid(user->gid) != 0 || setuid(user->uid) != 0))) {
+        return err_note_set(note, ERR_DENIED, "cannot switch to the service's user: %s",
+                            strerrordesc_np(errno));
+    }
+    source.open_directory = open_as_process;
+    source.context = context->state != NULL ? context->state : "";
+    return volume_stray_pack(&source, to, note);
+}
+
+static bool send_capture_result(int caller, const char *error)
+{
+    uint8_t lengths[2 * sizeof(uint32_t)] = {0};
+    put_u32(lengths + sizeof(uint32_t), (uint32_t)strlen(error));
+    return file_write_fd(caller, bytes_of(lengths, sizeof(lengths))) == ERR_OK &&
+           file_write_fd(caller, bytes_of_str(error)) == ERR_OK;
+}
+
+static _Noreturn void run_capture(const struct instance_runner *runner, struct bytes directory,
+                                  int root, int caller)
+{
+    struct err_note note = {{0}};
+    char confirmation = 0;
+    program_drop_oom_protection();
+    const enum err err = pack_frozen_instance(runner, directory, root, caller, &note);
+    /* Some of the shim's descriptors have an effect only when their last copy is closed. */
+    const bool is_sent = dup2(caller, STDIN_FILENO) >= 0 &&
+                         descriptors_close_from(STDERR_FILENO + 1) &&
+                         send_capture_result(STDIN_FILENO, err != ERR_OK ? note.text : "");
+    _exit(err == ERR_OK && is_sent && read(STDIN_FILENO, &confirmation, 1) == 1 ? 0 : 1);
+}
+
+/* The files of a frozen instance are as after a crash of its processes, from which each database
+ * recovers with all the writes that it has acknowledged. */
+void stray_start_capture(struct instance_runner *runner, const struct wire_capture_request *request,
+                         int caller)
+{
+    struct stray_watch *watch = &runner->stray;
+    if (runner->status.state != SHIM_RUNNING || watch->capture != 0 ||
+        bytes_to_cstr(request->volume, watch->volume, sizeof(watch->volume)) != ERR_OK) {
+        (void)send_capture_result(
+            caller,
+            "the instance is not running, or an earlier capture has not ended yet: try again");
+        return;
+    }
+    const bool is_frozen = launch_freeze_descendants();
+    /* The second scan begins after the freeze, so it misses nothing. */
+    for (int scans = 0; is_frozen && scans < 2;) {
+        scans += scan_next_entries(runner);
+    }
+    int root = container_spec_is_set(&runner->context.spec.container)
+                   ? container_open_root(runner->main.pid)
+                   : -1;
+    const pid_t pid = is_frozen && watch->databases.len > 0 ? fork() : -1;
+    if (pid == 0) {
+        run_capture(runner, request->directory, root, caller);
+    }
+    wire_close_fd(&root);
+    if (pid < 0) {
+        launch_resume_descendants();
+        (void)send_capture_result(caller, watch->databases.len == 0
+                                              ? "the instance has no database outside volumes"
+                                              : "the instance cannot be paused: try again");
+        return;
+    }
+    watch->capture = pid;
+    runner->status.is_frozen = true;
+    runner->is_unreported = true;
+}
+
+bool stray_end_capture(struct instance_runner *runner, bool has_succeeded)
+{
+    runner->stray.capture = 0;
+    runner->status.is_frozen = false;
+    runner->is_unreported = true;
+    if (!has_succeeded || runner->status.state != SHIM_RUNNING) {
+        launch_resume_descendants();
+        return false;
+    }
+    runner->status.captured_volume = bytes_of_str(runner->stray.volume);
+    return true;
 }

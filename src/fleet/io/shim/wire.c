@@ -35,6 +35,7 @@ static const struct wire_message_field FIELDS[] = {
     MESSAGE_TEXT(WIRE_VOLUME, volume.directory),
     MESSAGE_NUMBER(WIRE_INSPECT, inspection.is_supervised), MESSAGE_NUMBER(WIRE_INSPECT, inspection.outcome),
     MESSAGE_TEXT(WIRE_INSPECT, inspection.part),
+    MESSAGE_TEXT(WIRE_CAPTURE, capture.volume), MESSAGE_TEXT(WIRE_CAPTURE, capture.directory),
 
     MESSAGE_NUMBER(WIRE_CONTROL, control.stop), MESSAGE_NUMBER(WIRE_CONTROL, control.fail), MESSAGE_NUMBER(WIRE_CONTROL, control.cause),
     MESSAGE_NUMBER(WIRE_CONTROL, control.lease_from), MESSAGE_NUMBER(WIRE_CONTROL, control.measure),
@@ -52,8 +53,9 @@ static const struct wire_message_field FIELDS[] = {
     STATUS(ready), STATUS(cause), STATUS(exit_code), STATUS(spooled), STATUS(acknowledged),
     STATUS(dropped), STATUS(measured), STATUS(cpu), STATUS(memory), MESSAGE_NUMBER(WIRE_STATUS, status.missing_features),
     STATUS(answered), STATUS(can_exec), STATUS(disk), STATUS(is_evicted), STATUS(can_exec_as),
-    STATUS(has_listener), STATUS(is_traffic_recognized),
-    MESSAGE_TEXT(WIRE_STATUS, status.status.text),
+    STATUS(has_listener), STATUS(is_traffic_recognized), STATUS(is_unused), STATUS(is_frozen),
+    MESSAGE_TEXT(WIRE_STATUS, status.status.text), MESSAGE_TEXT(WIRE_STATUS, status.status.stray_databases),
+    MESSAGE_TEXT(WIRE_STATUS, status.status.captured_volume),
 
     SPEC(private_tmp), SPEC(variable_count), SPEC(socket_count), SPEC(limits.cpu),
     SPEC(limits.cpu_max), SPEC(limits.memory), SPEC(limits.pids), SPEC(when), SPEC(budget.restarts),
@@ -79,6 +81,8 @@ static const struct wire_message_field FIELDS[] = {
     SPEC_TEXT(container.permissions), SPEC_TEXT(container.secrets),
 
     SPEC(hosts_file), SPEC(is_scratch),
+
+    SPEC(watches_clients), SPEC_TEXT(disposable),
 };
 /* clang-format on */
 
@@ -333,7 +337,7 @@ static struct wire_message decode_message(struct bytes packet)
     memset(&message, 0, sizeof(message));
     bool is_known = read_u8(&r) <= WIRE_VERSION;
     uint8_t kind = read_u8(&r);
-    if (is_known && kind <= WIRE_INSPECT && kind != WIRE_SPEC) {
+    if (is_known && kind <= WIRE_CAPTURE && kind != WIRE_SPEC) {
         read_message_integer_fields(&r, (enum wire_message_kind)kind, &message);
         read_message_string_fields(&r, (enum wire_message_kind)kind, &message);
         message.kind = reader_ok(&r) ? (enum wire_message_kind)kind : WIRE_UNKNOWN;

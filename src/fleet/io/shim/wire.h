@@ -17,7 +17,7 @@
  *   server -> spawner   INSPECT, with a socket and the data directory
  *   spawner -> server   INSPECT for each incident, over that socket
  *   shim -> server      INSPECT, after it has recovered from a hang
- *   server -> shim      CONTROL, PROBE; EXEC, with a socket (exec.h)
+ *   server -> shim      CONTROL, PROBE; EXEC and CAPTURE, with a socket (exec.h)
  *   shim -> server      STATUS, PROBED
  *
  * The server opens all files in the data directory and passes their descriptors, so root never
@@ -68,7 +68,8 @@ enum wire_message_kind {
     WIRE_LAYER,
     WIRE_EXEC,
     WIRE_ROUTER,
-    WIRE_INSPECT
+    WIRE_INSPECT,
+    WIRE_CAPTURE
 };
 
 /* Indexes of the descriptors that accompany a START request. A CLEANUP request (cleanup after a
@@ -147,6 +148,11 @@ struct wire_inspection {
     uint32_t outcome;   /* in a response: enum watchdog_outcome */
 };
 
+struct wire_capture_request {
+    struct bytes volume;
+    struct bytes directory;
+};
+
 /* A protocol message. After decoding, its text fields point into the received packet. */
 struct wire_message {
     enum wire_message_kind kind;
@@ -164,6 +170,7 @@ struct wire_message {
 
         struct shim_volume_job volume;
         struct wire_inspection inspection;
+        struct wire_capture_request capture;
     };
 };
 

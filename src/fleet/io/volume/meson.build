@@ -5,6 +5,7 @@ io_sources += files(
   'volume_live.c',
   'volume_pack.c',
   'volume_sqlite.c',
+  'volume_stray.c',
   'volume_subpath.c',
   'volume_tree.c',
   'volume_unpack.c',

@@ -5,6 +5,7 @@
  *     NAME-ID/                                locked shared by each user, exclusively for changes
  *       data/                                 the contents
  *       complete                              written last; locked while an instance is set up
+ *       unused                                no client has connected to the volume's database
  *       writer.SERVICE                        locked by the service's instance
  *
  * Invariants:
@@ -76,6 +77,11 @@ ERR_CHECKED enum err volume_attach(const char *path, const struct volume_owner_o
 ERR_CHECKED enum err volume_attach_again(const struct volume_attachment *first,
                                          struct volume_attachment *ret_attachment,
                                          struct err_note *note);
+/* A volume is unused from when a database starts on it while it is empty, until the database's
+ * first client. A restore or a move makes a new directory, which does not count as unused. */
+void volume_mark_unused_if_empty(const struct volume_attachment *attachment);
+void volume_mark_used(const struct volume_attachment *attachment);
+bool volume_is_unused(const struct volume_attachment *attachment);
 void volume_detach(struct volume_attachment *attachment);
 /* Prepares the attached `contents` for a container. As in Docker, an empty volume gets the owner,
  * mode and files of `image_dir`, which is -1 if the image has no such directory. Needs root, and a

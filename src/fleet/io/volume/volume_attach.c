@@ -12,7 +12,8 @@
 #include <unistd.h>
 
 /* This file exists beside the contents while they are being copied from an image. */
-#define SEEDING "seeding"
+#define SEEDING     "seeding"
+#define UNUSED_MARK "unused"
 
 /* Waits until no other instance is being set up. Returns the locked descriptor, or -1. */
 static int acquire_setup_lock(int dir)
@@ -233,4 +234,24 @@ enum err volume_change_owner(const struct volume_attachment *attachment, uid_t u
     }
     volume_close_fd(dir);
     return err;
+}
+
+/* ---- databases without clients --------------------------------------------------------------- */
+
+void volume_mark_unused_if_empty(const struct volume_attachment *attachment)
+{
+    struct volume_tree_visitor visitor = {.visit = fail_if_directory_not_empty};
+    if (volume_walk_tree(attachment->dir, &visitor) == ERR_OK) {
+        (void)mknodat(attachment->use_lock, UNUSED_MARK, S_IFREG | 0600, 0);
+    }
+}
+
+void volume_mark_used(const struct volume_attachment *attachment)
+{
+    (void)unlinkat(attachment->use_lock, UNUSED_MARK, 0);
+}
+
+bool volume_is_unused(const struct volume_attachment *attachment)
+{
+    return faccessat(attachment->use_lock, UNUSED_MARK, F_OK, 0) == 0;
 }

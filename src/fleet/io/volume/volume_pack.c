@@ -14,6 +14,7 @@
 struct volume_packer {
     struct volume_tree_visitor walk;
     int to;
+    bool writes_pieces;
     void *linked; /* tsearch(3) tree of struct hard_linked_file */
     size_t len;
     uint8_t chunk[VOLUME_CHUNK_BYTES];
@@ -30,8 +31,11 @@ struct hard_linked_file {
 static enum err flush_chunk(struct volume_packer *p)
 {
     const struct bytes full = bytes_of(p->chunk, p->len);
+    uint8_t len[sizeof(uint32_t)];
+    put_u32(len, (uint32_t)p->len);
     p->len = 0;
-    return file_write_fd(p->to, full) == ERR_OK
+    return (!p->writes_pieces || file_write_fd(p->to, bytes_of(len, sizeof(len))) == ERR_OK) &&
+                   file_write_fd(p->to, full) == ERR_OK
                ? ERR_OK
                : volume_errno_error(p->walk.note, "send", "the archive");
 }
@@ -200,6 +204,11 @@ struct volume_packer *volume_packer_new(int to, struct err_note *note)
     return p;
 }
 
+void volume_packer_write_pieces(struct volume_packer *p)
+{
+    p->writes_pieces = true;
+}
+
 void volume_packer_free(struct volume_packer *p)
 {
     tdestroy(p->linked, mem_free);
@@ -224,7 +233,7 @@ enum err volume_packer_finish(struct volume_packer *p)
     return flush_chunk(p);
 }
 
-static enum err pack_all(struct volume_packer *p, int dir)
+enum err volume_packer_add_tree(struct volume_packer *p, int dir)
 {
     TRY(volume_packer_begin(p, dir));
     TRY(volume_walk_tree(dir, &p->walk));
@@ -234,7 +243,7 @@ static enum err pack_all(struct volume_packer *p, int dir)
 enum err volume_pack(int dir, int to, struct err_note *note)
 {
     struct volume_packer *p = volume_packer_new(to, note);
-    const enum err err = pack_all(p, dir);
+    const enum err err = volume_packer_add_tree(p, dir);
     volume_packer_free(p);
     return err;
 }

@@ -66,6 +66,10 @@ ERR_CHECKED enum err volume_seed_directory(int parent, const char *mark, int dir
 
 struct volume_packer *volume_packer_new(int to, struct err_note *note);
 void volume_packer_free(struct volume_packer *p);
+/* Makes the packer write the length of each piece of the archive, as a u32, before that piece. */
+void volume_packer_write_pieces(struct volume_packer *p);
+/* Writes the whole archive of `dir`. */
+ERR_CHECKED enum err volume_packer_add_tree(struct volume_packer *p, int dir);
 /* Sends the member for the top directory at once. */
 ERR_CHECKED enum err volume_packer_begin(struct volume_packer *p, int dir);
 ERR_CHECKED enum err volume_packer_add(struct volume_packer *p,

@@ -12,6 +12,7 @@
 #include "manifest/manifest_project.h"
 #include "manifest/manifest_show.h"
 #include "manifest/manifest_volume.h"
+#include "rollout/rollout_stray.h"
 #include "secret_manager/secret_manager.h"
 #include "service_file/doc_manifest.h"
 #include "text/text.h"
@@ -214,7 +215,9 @@ enum err api_admission_resolve(struct api_admission *self, struct table_txn *txn
         TRY(api_database_check_rivals(txn, self->release.manifest, self->dry, note));
     }
     TRY(api_database_find_change(txn, self->release.manifest, &self->database));
-    return secret_manager_pin_versions(txn, self->arena, &self->release, note);
+    TRY(secret_manager_pin_versions(txn, self->arena, &self->release, note));
+    /* A dry run has no files, so it cannot tell whether the instances would be replaced. */
+    return self->dry ? ERR_OK : rollout_stray_check(txn, &self->release, m, note);
 }
 
 static enum err find_registered_service(void *context, struct table_txn *txn)

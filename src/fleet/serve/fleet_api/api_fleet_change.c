@@ -17,6 +17,7 @@
 #include "manifest/manifest_project.h"
 #include "release_values/release_rollback.h"
 #include "release_values/release_values.h"
+#include "rollout/rollout_stray.h"
 #include "text/text.h"
 #include "web/web_json.h"
 #include "web/web_owner.h"
@@ -440,6 +441,40 @@ static void start_or_roll_back(const struct web_ask *request, struct service_act
     }
 }
 
+static enum err check_restart_keeps_databases(void *context, struct table_txn *txn)
+{
+    struct action_check *check = context;
+    struct fleet_row row;
+    struct manifest manifest;
+    struct arena arena;
+    const char *reason = NULL;
+    TRY(fleet_get_row(txn, FLEET_DEPLOYMENT, check->order->name, 0, &row));
+    TRY(fleet_get_row(txn, FLEET_RELEASE, row.name,
+                      row.deployment.stable != 0 ? row.deployment.stable : row.deployment.candidate,
+                      &row));
+    manifest_arena_init(&arena);
+    enum err err = manifest_load(row.release.manifest, &arena, &manifest, &reason);
+    if (err == ERR_OK) {
+        err = rollout_stray_check(txn, NULL, &manifest, &check->note);
+    }
+    arena_done(&arena);
+    return err;
+}
+
+/* Returns true after sending an error response. */
+static bool reject_lossy_restart(const struct web_ask *request, struct bytes name)
+{
+    struct action_check check = {.order = &(struct service_action){.name = name}};
+    if (node_peek(request->frontend->web->edge, 0, check_restart_keeps_databases, &check) !=
+        ERR_CONFLICT) {
+        return false;
+    }
+    web_refuse(request->frontend, request->http, ERR_CONFLICT,
+               "%s. To discard the database now, run flotilla stop and flotilla start",
+               check.note.text);
+    return true;
+}
+
 void api_fleet_service_action(const struct web_ask *request, struct bytes name, struct bytes action)
 {
     const struct service_action_spec *found = NULL;
@@ -455,7 +490,8 @@ void api_fleet_service_action(const struct web_ask *request, struct bytes name, 
                           action.len > 0 ? "POST" : "GET,HEAD,DELETE");
         return;
     }
-    if (api_fleet_guard_service(request, name, found->verb == FLEET_RUN_JOB)) {
+    if (api_fleet_guard_service(request, name, found->verb == FLEET_RUN_JOB) ||
+        (found->verb == FLEET_RESTART && reject_lossy_restart(request, name))) {
         return;
     }
     struct err_note note = {{0}};

@@ -11,6 +11,7 @@
 #include "manifest/manifest_project.h"
 #include "manifest/manifest_show.h"
 #include "member/member.h"
+#include "rollout/rollout_stray.h"
 #include "runtimes/runtimes.h"
 #include "text/text.h"
 
@@ -121,6 +122,14 @@ static void render_instance_report(struct json_out *out, const struct fleet_inst
                        report->cause != FLEET_NOT_ENDED ? FLEET_CAUSE_NAMES[report->cause] : "");
     json_out_field_u64(out, "exit_code", report->exit_code);
     json_out_field_bytes(out, "text", report->text);
+    if (report->stray_databases.len > 0) {
+        json_out_field_array(out, "databases_outside_volumes");
+        for (struct bytes list = report->stray_databases, path; rollout_stray_next(&list, &path);) {
+            json_out_bytes(out, path);
+        }
+        json_out_array_end(out);
+        json_out_field_bytes(out, "captured_volume", report->captured_volume);
+    }
 }
 
 static void render_instance_usage(const struct api_fleet_render_params *page,

@@ -208,7 +208,8 @@ static bool guard_tunnel_target(const struct web_ask *request, struct bytes kind
                                 struct buf *rewritten)
 {
     const struct bytes argument = request->http->body;
-    if (bytes_eq_str(kind, EXEC_TUNNEL_KIND) || bytes_eq_str(kind, PORT_TUNNEL_KIND)) {
+    if (bytes_eq_str(kind, EXEC_TUNNEL_KIND) || bytes_eq_str(kind, PORT_TUNNEL_KIND) ||
+        bytes_eq_str(kind, CAPTURE_TUNNEL_KIND)) {
         struct reader r = reader_of(argument);
         const struct bytes id = read_blob(&r, FLEET_ID_MAX);
         audit_set_detail(request->http, id);

@@ -163,6 +163,27 @@ static void only_the_newer_report_stores_ports(void **state)
     assert_int_equal(read_row(w, FLEET_REPORT, 1).report.ports.len, 0);
 }
 
+static void a_report_stores_its_stray_databases(void **state)
+{
+    struct world *w = *state;
+    OK(deploy_as(w, PLAIN, 1, false));
+    plan_row(w, (struct fleet_row){FLEET_INSTANCE, .number = 1});
+    const struct fleet_row row = {FLEET_REPORT, SHOP, 1,
+                                  .report = {.created_index = w->index,
+                                             .ports = BYTES_LITERAL("20001:80"),
+                                             .stray_databases = BYTES_LITERAL("/tmp/a.db\n"),
+                                             .captured_volume = BYTES_LITERAL("data")}};
+    OK(fleet_report_encode_begin(&w->body));
+    OK(fleet_append_report_with_stray(&row, &w->body));
+    OK(world_run(w, FLEET_CMD_REPORT_STRAY));
+    const struct fleet_instance_report stored = read_row(w, FLEET_REPORT, 1).report;
+    assert_true(bytes_eq(stored.ports, row.report.ports));
+    assert_true(bytes_eq(stored.stray_databases, row.report.stray_databases));
+    assert_true(bytes_eq(stored.captured_volume, row.report.captured_volume));
+    send_report(w, row.report.created_index, FLEET_READY);
+    assert_int_equal(read_row(w, FLEET_REPORT, 1).report.stray_databases.len, 0);
+}
+
 static enum err restore_row(void *context, struct bytes key, struct bytes value)
 {
     struct world *to = context;
@@ -407,6 +428,7 @@ int main(void)
         WORLD_TEST(a_stale_plan_changes_nothing),
         WORLD_TEST(reports_match_one_instance_and_stop_at_its_end),
         WORLD_TEST(only_the_newer_report_stores_ports),
+        WORLD_TEST(a_report_stores_its_stray_databases),
         WORLD_TEST(a_restore_keeps_rows_but_no_future_log_index),
         WORLD_TEST(a_finished_task_stays_finished_after_a_restore),
         WORLD_TEST(a_snapshot_never_has_a_volumes_directory_deleted),

@@ -1,0 +1,24 @@
+/* Keeps releases from discarding stray databases: databases that an instance has written outside
+ * every volume, and that the key `disposable` does not cover (ADR 0220).
+ *
+ * A list of them has one path per line. A path is absolute, relative to the release's directory, or
+ * begins with ROLLOUT_STRAY_STATE. If the list is full, its last line is the common beginning of
+ * all further paths, followed by "*". */
+#ifndef ROLLOUT_ROLLOUT_STRAY_H
+#define ROLLOUT_ROLLOUT_STRAY_H
+
+#include "fleet/fleet.h"
+
+#define ROLLOUT_STRAY_STATE "$STATE_DIRECTORY"
+
+/* Removes the first line from `*list`. Returns false if the list is empty. */
+bool rollout_stray_next(struct bytes *list, struct bytes *ret_path);
+
+/* Returns ERR_CONFLICT with a note if `release`, whose manifest is `manifest`, has `edition: 2` and
+ * would replace an instance with a stray database. A `release` of NULL replaces all instances. An
+ * instance whose databases were captured may be replaced by a release that has their volume. Other
+ * errors: ERR_CORRUPT, ERR_IO. */
+ERR_CHECKED enum err rollout_stray_check(struct table_txn *txn, const struct fleet_release *release,
+                                         const struct manifest *manifest, struct err_note *note);
+
+#endif
