@@ -3,4 +3,5 @@ modules = [
   'cli/compose',
   'cli/importer_cli',
   'cli/project_init',
+  'cli/project_template',
 ]

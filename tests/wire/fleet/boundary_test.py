@@ -319,7 +319,7 @@ OWN_KEYS: list[Mapping[str, object]] = [
 # The node computes the first two, and rejects the others.
 UNUSABLE_KEYS = {"timezone_rules", "borrowed_needs", "container.keep_permissions", "services", "environments", "after", "env_file", "generate_secrets", "provides",
                  "database", "ha", "proxy", "renamed_from",
-                 "migrations"}
+                 "migrations", "preset"}
 
 
 def list_keys(file: Mapping[str, object], prefix: str = "") -> Iterator[str]:

@@ -27,6 +27,7 @@ struct deploy_service_definition {
     struct manifest manifest;
     const struct doc *generated_secrets; /* see struct doc_service */
     const struct doc *migrations;        /* likewise */
+    const struct preset_use *presets;
     struct bytes database;               /* likewise */
     bool is_database;                    /* has `provides` */
     const bool *after;              /* by index in the file: this service waits for that service */

@@ -202,6 +202,7 @@ static void init_service_definition(const struct deploy_command *d, const struct
     s->manifest = read->manifest;
     s->generated_secrets = read->generated_secrets;
     s->migrations = read->migrations;
+    s->presets = read->presets;
     s->database = read->database;
     s->is_database = read->provides != NULL;
     s->after = read->after;

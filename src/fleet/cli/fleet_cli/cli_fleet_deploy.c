@@ -15,6 +15,7 @@
 #include "manifest/manifest_show.h"
 #include "upload/upload.h"
 #include "upload/upload_permissions.h"
+#include "upload/upload_helpers.h"
 #include "upload/upload_prepare.h"
 #include "url_check/url_check.h"
 
@@ -271,22 +272,44 @@ static int upload_service_image_and_files(const struct deploy_command *d,
                                                         : CLIENT_OK;
 }
 
+/* Calls `step` for the presets of all services until one fails. A chosen service may share its
+ * build with one that is not chosen. */
+static int for_each_preset(const struct deploy_command *d,
+                           int (*step)(const struct client *client, const char *dir,
+                                       const struct preset_use *preset))
+{
+    char dir[PATH_MAX];
+    for (const struct deploy_service_definition *s = d->services; s < d->services + d->count; s++) {
+        for (const struct preset_use *at = s->presets; at != NULL; at = at->next) {
+            if (!cli_deploy_resolve_path(d, at->dir, dir)) {
+                return cli_usage(d->work->call, "the path in \"preset\" is too long");
+            }
+            CLIENT_TRY(step(&s->work.client, dir, at));
+        }
+    }
+    return CLIENT_OK;
+}
+
 static int build_and_upload(struct deploy_command *d)
 {
     char dir[PATH_MAX];
     bool builds = false;
-    int code = CLIENT_OK;
     for (const struct deploy_service_definition *s = d->services; s < d->services + d->count; s++) {
-        builds = builds || (s->is_chosen && s->manifest.prepare.count > 0 && s->source == NULL);
+        const bool has_build = s->manifest.prepare.count > 0 || s->presets != NULL;
+        builds = builds || (s->is_chosen && has_build && s->source == NULL);
     }
     const int lock = builds && cli_deploy_resolve_path(d, BYTES_LITERAL("."), dir)
                          ? upload_prepare_lock(&d->work->client, dir)
                          : -1;
+    int code = builds ? for_each_preset(d, upload_helpers_write) : CLIENT_OK;
     for (size_t i = 0; i < d->count && code == CLIENT_OK; i++) {
         if (d->services[i].is_chosen) {
             code = run_prepare_commands(d, &d->services[i]);
             code = code == CLIENT_OK ? upload_service_image_and_files(d, &d->services[i]) : code;
         }
+    }
+    if (builds) {
+        (void)for_each_preset(d, upload_helpers_remove);
     }
     if (lock >= 0) {
         (void)close(lock);

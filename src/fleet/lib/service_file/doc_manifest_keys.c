@@ -23,7 +23,7 @@ static const struct other_tool_key {
     {NULL, "resources, limits, memory, mem_limit, cpu, cpus", "use \"limit\", as in limit: {cpu: 0.5, memory: 256MiB}"},
     {NULL, "containers", "use \"image\", as in image: postgres:16"},
     {NULL, "environment, envs, variables", "use \"env\", as in env: {LOG_LEVEL: info}"},
-    {NULL, "services, environments, after, env_file, generate_secrets, provides, migrations", "only flotilla deploy resolves this key; the API takes one service, with \"name\" and \"run\" at the top level"},
+    {NULL, "services, environments, after, env_file, generate_secrets, provides, migrations, preset", "only flotilla deploy resolves this key; the API takes one service, with \"name\" and \"run\" at the top level"},
     {NULL, "secrets", "use \"env\" or \"files\", as in env: {DB_PASSWORD: secret:shop/db}"},
     {NULL, "ingress, host, hosts, domain, domains", "use \"route\", as in route: shop.example.com"},
     {NULL, "healthcheck, health_check, check, checks, readinessProbe", "use \"health\", as in health: /ready"},

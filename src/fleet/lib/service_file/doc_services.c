@@ -199,9 +199,12 @@ static enum err read_one_service(const struct service_list *services, struct doc
                                  struct err_note *note)
 {
     const struct doc *after = NULL;
+    const struct doc *presets = NULL;
     const uint32_t keys = map->count;
     TRY(services != NULL ? apply_provides(services, map, service->after, arena, note)
                          : extract_provides(map, service, note));
+    TRY(extract_string_list(map, "preset", &presets, note));
+    TRY(preset_apply(map, presets, arena, &service->presets, note));
     service->drops_scheme = doc_written_drops_scheme(map, "route");
     TRY(extract_string_list(map, "env_file", &service->env_files, note));
     TRY(extract_string_list(map, "generate_secrets", &service->generated_secrets, note));
@@ -213,7 +216,7 @@ static enum err read_one_service(const struct service_list *services, struct doc
     TRY(extract_string_list(map, "migrations", &service->migrations, note));
     TRY(extract_string_list(map, "after", &after, note));
     service->is_plain =
-        services == NULL && map->count == keys && !map->is_expanded && !doc_edition_is_second(map);
+        services == NULL && presets == NULL && map->count == keys && !map->is_expanded && !doc_edition_is_second(map);
     if (after != NULL && services == NULL) {
         return doc_reject_key(after, note,
                               "\"after\" orders the services of one file: list them all under "

@@ -1,12 +1,13 @@
 /* Parses the file that `flotilla deploy` reads: one service, or several under the key `services`.
  *
- * The keys `services`, `environments`, `database`, `after`, `env_file`, `generate_secrets` and
- * `migrations` exist only in this file. The CLI resolves them, and nodes never see them. */
+ * The keys `services`, `environments`, `database`, `after`, `env_file`, `generate_secrets`,
+ * `migrations` and `preset` exist only in this file. The CLI resolves them, and nodes never see them. */
 #ifndef SERVICE_FILE_DOC_SERVICES_H
 #define SERVICE_FILE_DOC_SERVICES_H
 
 #include "service_file/doc_environment.h"
 #include "service_file/doc_manifest.h"
+#include "service_file/preset.h"
 
 enum {
     /* Limit (count): The services in one service file or Compose project. */
@@ -20,6 +21,7 @@ struct doc_service {
     const struct doc *env_files; /* first path of `env_file`, linked by `next`; NULL if none */
     const struct doc *generated_secrets; /* likewise for `generate_secrets` */
     const struct doc *migrations;        /* likewise for `migrations` */
+    const struct preset_use *presets;
     const struct doc *provides;          /* the value of that key, or NULL */
     /* the entry of `services` whose key `database` has produced this service; otherwise empty */
     struct bytes database;

@@ -2,7 +2,7 @@
  * templates. The commands read the user and the password from the image's own variables. */
 #include "compose/compose_priv.h"
 #include "doc/doc.h"
-#include "project_init/project_template.h"
+#include "project_template/project_template.h"
 
 #define POSTGRES_HOME "/var/lib/postgresql"
 

@@ -2,7 +2,7 @@
  * file gets the keys of a template. The file is replaced only if the new text is valid. */
 #include "project_init/project_init.h"
 #include "project_init/project_init_priv.h"
-#include "project_init/project_template.h"
+#include "project_template/project_template.h"
 #include "service_file/doc_services.h"
 #include "text/text.h"
 
@@ -10,6 +10,7 @@
 #include <stdio.h>
 
 #define DJANGO_SETTINGS ".flotilla/flotilla_settings.py"
+#define DJANGO_DATABASE "\n\n# \"flotilla add\" provides DATABASE_URL"
 #define DJANGO_PACKAGES "--with django gunicorn whitenoise"
 
 struct addition {
@@ -213,7 +214,17 @@ static enum err edit_text(struct addition *a, struct err_note *note)
                : ERR_BAD_INPUT;
 }
 
-/* `dir` is the uploaded directory of a service. */
+/* Returns the end of the preset's settings, which connects Django to DATABASE_URL. */
+static struct bytes database_settings(void)
+{
+    const struct bytes all = preset_find_file(BYTES_LITERAL("flotilla_settings"), ".py")->content;
+    const uint8_t *start = memmem(all.data, all.len, DJANGO_DATABASE, strlen(DJANGO_DATABASE));
+    CHECK(start != NULL);
+    return bytes_from(all, (size_t)(start - all.data));
+}
+
+/* A repository without `preset` has its own copy of the settings. `dir` is the uploaded directory
+ * of a service. */
 static int extend_django_settings(struct addition *a, struct bytes dir)
 {
     struct detected_project *p = &a->project;
@@ -226,7 +237,7 @@ static int extend_django_settings(struct addition *a, struct bytes dir)
     char *name = path + strlen(a->dir) + 1;
     const struct bytes settings = project_read_file(p, name);
     if (settings.len > 0 && !project_text_has(settings, "DATABASE_URL") &&
-        buf_append(&p->scratch, project_template_content("django_database.py")) == ERR_OK) {
+        buf_append(&p->scratch, database_settings()) == ERR_OK) {
         CLIENT_TRY(project_edit_replace_file(p->client, path, buf_bytes(&p->scratch)));
         text_hide_controls((uint8_t *)name, strlen(name));
         (void)printf("Changed %s, so that Django uses DATABASE_URL. The data of its previous "
@@ -268,6 +279,12 @@ static void print_summary(const struct addition *a)
         } else if (a->is_user[i]) {
             (void)printf("%.*s starts after %s, and gets %s.\n", BYTES_PRINT(m->name), name,
                          variable);
+        }
+        if (a->is_user[i] && a->file.before.at[i].presets != NULL &&
+            a->kind->python_driver != NULL && find_variable(m, variable).len == 0 &&
+            find_variable(m, "PROJECT_SETTINGS_MODULE").len > 0) {
+            (void)printf("Django then uses %s. The data of its previous database is not copied.\n",
+                         name);
         }
         if (a->is_user[i] && find_variable(m, "SERVER_FORWARDHEADERSSTRATEGY").len > 0) {
             (void)printf(

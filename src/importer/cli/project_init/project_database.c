@@ -2,7 +2,7 @@
 #include "bytes/buf_local.h"
 #include "cli_common/cli_common.h"
 #include "project_init/project_init_priv.h"
-#include "project_init/project_template.h"
+#include "project_template/project_template.h"
 
 #include <stdio.h>
 

@@ -4,7 +4,8 @@
 #include "file/file.h"
 #include "image/image.h"
 #include "project_init/project_init_priv.h"
-#include "project_init/project_template.h"
+#include "project_init/project_rules.h"
+#include "project_template/project_template.h"
 #include "service_file/doc_services.h"
 #include "text/text.h"
 #include "upload/upload_gitignore.h"
@@ -17,8 +18,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#define SERVICE_FILE      "flotilla.yaml"
-#define SUPPORT_DIRECTORY ".flotilla"
+#define SERVICE_FILE "flotilla.yaml"
 
 enum {
     /* Limit (bytes): A file of a project that `flotilla init` reads. */
@@ -81,31 +81,6 @@ static int report_creation_failure(const struct detected_project *p, const char 
     return client_next(client_fail(p->client, CLIENT_FAILED, "cannot create %s: %s", shown,
                                    strerrordesc_np(cause)),
                        "check that the directory exists and is writable");
-}
-
-/* A file that exists may have been edited, and is kept. */
-static int copy_template(struct detected_project *p, int dir, const char *template,
-                         const char *name)
-{
-    const struct bytes content = project_template_content(template);
-    const int cause = create_project_file(dir, name, content);
-    if (cause == EEXIST && !bytes_eq(project_read_file(p, name), content)) {
-        return client_fail(p->client, CLIENT_OK,
-                           "warning: kept %s, which differs from this version's file. Unless you "
-                           "edited it, remove it and " SERVICE_FILE ", and run flotilla init again",
-                           name);
-    }
-    return cause == 0 || cause == EEXIST ? CLIENT_OK : report_creation_failure(p, name, cause);
-}
-
-static int create_support_file(struct detected_project *p, int dir, const char *name)
-{
-    char path[SHOWN_MAX];
-    if (mkdirat(dir, SUPPORT_DIRECTORY, 0777) != 0 && errno != EEXIST) {
-        return report_creation_failure(p, SUPPORT_DIRECTORY, errno);
-    }
-    (void)snprintf(path, sizeof(path), SUPPORT_DIRECTORY "/%s", name);
-    return copy_template(p, dir, name + (name[0] == '.' ? 1 : 0), path);
 }
 
 /* Appends the patterns of a .gitignore that seem to name secrets, in the syntax of .dockerignore.
@@ -209,22 +184,18 @@ static int exclude_secrets_from_image(struct detected_project *p, int dir)
                                        "cannot read the .gitignore files: %s", err_text(err));
 }
 
-/* `path` is a directory of the project, followed by .dockerignore or by a file of .flotilla. */
-static int create_listed_file(struct detected_project *p, struct bytes path)
+/* `path` is a directory of the project, followed by .dockerignore. */
+static int protect_build_context(struct detected_project *p, struct bytes path)
 {
     char *dir = mem_alloc(PATH_MAX + SHOWN_MAX);
-    char name[SHOWN_MAX];
-    CHECK_OK(bytes_to_cstr(path, name, sizeof(name)));
-    const char *file = basename(name);
-    const bool is_image = strcmp(file, ".dockerignore") == 0;
-    const int len = (int)(file - name) - (is_image ? 0 : (int)strlen(SUPPORT_DIRECTORY "/"));
+    const char *name = (const char *)path.data;
+    const int len = (int)(path.len - strlen(".dockerignore"));
     const char *top = p->dir;
     (void)snprintf(dir, PATH_MAX + SHOWN_MAX, "%s/%.*s", top, len, name);
     project_set(p, "dir", "%.*s", len, name);
     p->dir = dir;
     const int fd = open(dir, O_PATH | O_DIRECTORY | O_CLOEXEC);
-    const int code =
-        is_image ? exclude_secrets_from_image(p, fd) : create_support_file(p, fd, file);
+    const int code = exclude_secrets_from_image(p, fd);
     if (fd >= 0) {
         (void)close(fd);
     }
@@ -246,8 +217,8 @@ static int create_project_files(struct detected_project *p, const char *shown)
     }
     const int cause = create_project_file(dir, SERVICE_FILE, result_of(p, "text"));
     int code = cause != 0 ? report_creation_failure(p, shown, cause) : CLIENT_OK;
-    for (struct bytes rest = result_of(p, "files"); rest.len > 0 && code == CLIENT_OK;) {
-        code = create_listed_file(p, project_take_line(&rest));
+    for (struct bytes rest = result_of(p, "contexts"); rest.len > 0 && code == CLIENT_OK;) {
+        code = protect_build_context(p, project_take_line(&rest));
     }
     if (cause == 0 && code != CLIENT_OK) {
         (void)unlinkat(dir, SERVICE_FILE, 0);
@@ -310,25 +281,16 @@ static int init_project(const struct cli_call *call, struct detected_project *p,
         }
         project_set(p, "entry", "%s", options->entry);
     }
-    if (options->no_dockerfile) {
-        project_set(p, "no_dockerfile", "yes");
-    }
-    if (image_has_builder()) {
-        project_set(p, "has_builder", "yes");
-    }
     if (project_has_file(p, SERVICE_FILE)) {
         return report_creation_failure(p, shown, EEXIST);
     }
     project_set(p, "folder", "%s", realpath(p->dir, path) != NULL ? basename(path) : "");
     project_set(p, "service_file", "%s", shown);
-    json_t *input = json_copy(p->values);
-    project_run_rules(p);
-    if (result_of(p, "again").len > 0) {
-        json_decref(p->values);
-        p->values = json_incref(input);
-        project_set(p, "is_second_run", "yes");
-        project_run_rules(p);
-    }
+    json_t *input = p->values;
+    (void)json_object_set_new(input, "no_dockerfile", json_boolean(options->no_dockerfile));
+    (void)json_object_set_new(input, "has_builder", json_boolean(image_has_builder()));
+    (void)json_object_set_new(input, "modules_max", json_integer(4 * (json_int_t)DOC_SERVICES_MAX));
+    p->values = project_rules_run(p, input);
     json_decref(input);
     CLIENT_TRY(validate_result(p));
     CLIENT_TRY(create_project_files(p, shown));

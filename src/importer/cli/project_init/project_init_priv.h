@@ -1,5 +1,5 @@
-/* Declares the parts of `flotilla init` and `flotilla add`: the readers of a project's files, the
- * interpreter of the rules, and the editor of service files. */
+/* Declares the parts of `flotilla init` and `flotilla add`: the readers of a project's files, and
+ * the editor of service files. */
 #ifndef PROJECT_INIT_PROJECT_INIT_PRIV_H
 #define PROJECT_INIT_PROJECT_INIT_PRIV_H
 
@@ -43,19 +43,6 @@ bool project_is_safe_word(struct bytes name);
 /* Sets a placeholder to text that is safe in YAML as it is. */
 void project_set(struct detected_project *p, const char *key, const char *format, ...)
     __attribute__((format(printf, 3, 4)));
-
-/* ---- project_load.c -------------------------------------------------------------------------- */
-
-/* Appends the project's file `name` with "\n" after each line. JSON, XML, YAML and Java properties
- * become lines of the form "a.b.c=value". Can fail with ERR_FULL. */
-ERR_CHECKED enum err project_load_file(struct detected_project *p, const char *name,
-                                       struct buf *to);
-
-/* ---- project_rules.c ------------------------------------------------------------------------- */
-
-/* Runs templates/rules.yaml on the directory of `p`. The rules know `p->values` as the variables
- * "project.NAME", which hold their input and their result. */
-void project_run_rules(struct detected_project *p);
 
 /* ---- project_database.c ---------------------------------------------------------------------- */
 

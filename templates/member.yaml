@@ -1,2 +1,0 @@
-  {{name|yaml}}:
-    {{*text}}

@@ -1,0 +1,8 @@
+helpers: [prepare.go]
+prepare: ['{{cd}}go run .flotilla/prepare.go .']
+run: .flotilla/build/server-$(uname -m)
+dir: '{{dir}}'
+include: [.flotilla]
+ignore: [.env, '.env.*']
+env:
+  GIN_MODE: release

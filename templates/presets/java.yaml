@@ -1,0 +1,1 @@
+helpers: [prepare.sh, java.sh]

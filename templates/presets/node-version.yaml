@@ -1,0 +1,1 @@
+helpers: [node.sh, prepare.cjs]

@@ -1,0 +1,6 @@
+helpers: [prepare.cjs, env.sh, gateway.cjs, sveltekit.cjs]
+dir: '{{dir}}'
+include: [.flotilla]
+ignore: [.env, '.env.*', .npmrc, node_modules/.cache, .next/cache]
+env:
+  NODE_ENV: production

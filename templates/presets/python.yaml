@@ -1,0 +1,9 @@
+helpers: [prepare.py, sitecustomize.py, python.sh, flotilla_asgi.py]
+prepare: ['{{cd}}python3 .flotilla/prepare.py 3.11 3.12 3.13']
+dir: '{{dir}}'
+include: [.flotilla]
+ignore: [.env, '.env.*', __pycache__, /.venv, /venv]
+env:
+  PYTHONPATH: .flotilla
+  PYTHONUNBUFFERED: '1'
+  FORWARDED_ALLOW_IPS: '*'

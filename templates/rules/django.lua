@@ -1,0 +1,128 @@
+-- Django: its settings, its application and its migrations. python.lua calls these rules.
+local modules = require("modules")
+local re = require("re")
+
+local django = {}
+
+local NAMES_SETTINGS = [=[DJANGO_SETTINGS_MODULE["'][],=\s]*["']([A-Za-z_][\w.]*)["']]=]
+
+local function to_path(module)
+  return (module:gsub("%.", "/"))
+end
+
+local function to_module(own, path)
+  return (path:sub(#own.root + 1, -#".py" - 1):gsub("/", "."))
+end
+
+-- The wsgi.py that is nearest to the settings counts, unless it would override the production settings.
+local function find_wsgi(m)
+  local own = m.django
+  local first, second, third = re.match(to_path(own.settings), "^([^/]+/)([^/]+/)?([^/]+/)?")
+  local path = first and m:find(("%s%s{%s%s,%s,}wsgi.py"):format(own.root, first, second, third, second))
+  if path then
+    own.settings = re.match(m:read(path), NAMES_SETTINGS) or own.settings
+    if not re.has(m:read(path), [[DJANGO_SETTINGS_MODULE["']\] *=]]) then
+      own.wsgi = to_module(own, path)
+    end
+  end
+end
+
+-- The production module beside development settings, such as Wagtail's default, replaces them.
+local function read_settings(m)
+  local own = m.django
+  local named = to_path(own.settings)
+  local stem = re.match(named, "^(.*[/_])(?:dev|development|local)$")
+  local production = stem and m:find(own.root .. stem .. "{production,prod}.py")
+  if production then
+    own.settings = to_module(own, production)
+    m:why("%s has the production settings.", production)
+  end
+  local parts = { m:read(own.root .. to_path(own.settings) .. ".py") }
+  for _, path in ipairs(m:list(own.root .. named:gsub("settings/.*", "settings") .. "{,/*}.py")) do
+    parts[#parts + 1] = not re.has(path, [[/(?:dev|local|test|ci|stag)[a-z_]*\.py$]]) and m:read(path) or nil
+  end
+  m.settings = re.replace(table.concat(parts), [[^[ \t]*#.*\n]], "")
+end
+
+local function describe_data(m)
+  m.django.has_media = re.has(m.settings, "MEDIA_ROOT")
+  m.django.has_uploads = m.django.has_media and re.has(m.settings, "MEDIA_URL")
+  if m.django.has_uploads then
+    m:add_step("If uploaded files are private, remove SERVE_MEDIA from flotilla.yaml")
+  end
+  m.django.has_sqlite = re.has(m.settings, "sqlite") or not re.has(m.settings, "DATABASES")
+  m.has_own_database, m.needs_volume = m.django.has_sqlite, m.django.has_sqlite or m.django.has_media
+end
+
+-- Outside of conditions and functions, a variable that is read without a default must exist.
+local function find_required_variables(m)
+  local code = re.replace(m.settings, [[^(?:if|elif|else|try|except|def|class|for|with)\b.*\n(?:[ \t)].*\n)*]], "")
+  local quoted = [=[["']([A-Z][A-Z\d_]*)["']]=]
+  local read = [[(?:\benviron\[|\b(?:env|env\.[a-z_]+|config|get_env_[a-z]+)\()\s*]] .. quoted
+    .. [[\s*(?:\)|] *[^ =]|]$|, *cast=[A-Za-z]+(?:\(\))?\))]]
+  for name in re.each(code, read) do
+    if not re.has(m.settings, ([[\b%s=\(|setdefault\(["']%s["']|["']%s["'] in ]]):format(name, name, name)) then
+      m.python.essential:add(name)
+    end
+  end
+  local get = [[(?:getenv|environ\.get)\(]] .. quoted .. [[\)]]
+  for with_method, as_number in re.each(code, get .. [[\.[a-z]|int\(os\.]] .. get .. [[\)]]) do
+    m.python.essential:add(with_method .. as_number)
+  end
+end
+
+-- Returns the ASGI application as "MODULE:NAME", if the project has a server for it.
+function django.find_asgi_application(m)
+  if not re.has(m.libraries, [[\b(?:channels|daphne|uvicorn)\b]]) then
+    return nil
+  end
+  local module, name = re.match(m.settings, [=[^ASGI_APPLICATION *= *["']([\w.]+)\.([A-Za-z_]\w*)["']]=])
+  if module then
+    return module .. ":" .. name
+  end
+  local package = re.match(m.django.wsgi, [[^([\w.]+)\.wsgi$]])
+  local has_file = package
+    and m:find(m.django.root .. to_path(package) .. "/asgi.py", [[setdefault\(["']DJANGO_SETTINGS_MODULE]])
+  return has_file and package .. ".asgi:application" or nil
+end
+
+-- Returns false if the module is not a Django project.
+function django.describe(m)
+  local manage, settings = m:find(modules.python_dirs(m) .. "manage.py", NAMES_SETTINGS)
+  if not manage then
+    return false
+  end
+  local root = manage:match("^.*/") or m:find("src/*/wsgi.py") and "src/" or ""
+  m.django = { manage = manage, settings = settings, root = root, wsgi = "'django.core.wsgi:get_wsgi_application()'" }
+  m.description, m.kind = "a Django project", "django"
+  m:why("%s names the settings of Django.", manage)
+  m.python.path = root ~= "" and root:sub(1, -2) or m.python.path
+  find_wsgi(m)
+  read_settings(m)
+  describe_data(m)
+  if re.has(m.command, [[\buwsgi\b]]) then
+    m.command, m.has_procfile = nil, false
+    m:why("The Procfile's uWSGI needs a virtual environment, so Gunicorn replaces it.")
+  elseif re.has(m.command, [[\brunserver]]) then
+    m.command, m.has_procfile = nil, false
+    m:why("The Procfile's runserver is for development, so it is not used.")
+  end
+  find_required_variables(m)
+  m.python.packages:add("django", "gunicorn", "whitenoise")
+  m.provided:add("SECRET_KEY", "ALLOWED_HOSTS", "DJANGO_SETTINGS_MODULE")
+  if not m.process then
+    m.release = m.release or ("python3 %s migrate --no-input"):format(manage)
+  end
+  return true
+end
+
+-- Each instance collects the static files before it starts the server.
+function django.complete_command(m)
+  local manage = "python3 " .. m.django.manage
+  local compress = re.has(m.settings, "COMPRESS_OFFLINE *= *True") and " && " .. manage .. " compress --verbosity 0" or ""
+  local server = m.command or ("python3 -m gunicorn %s --bind $HOST:$PORT --preload --workers 2 --threads 4 "
+    .. "--keep-alive 75"):format(m.django.wsgi)
+  m.command = ("%s collectstatic --no-input --verbosity 0%s && %s"):format(manage, compress, server)
+end
+
+return django

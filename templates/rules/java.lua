@@ -1,0 +1,239 @@
+-- Java: the build of Maven or Gradle, and the executable module. spring.lua continues for Spring Boot.
+local data = require("data")
+local re = require("re")
+local Set = require("set")
+local spring = require("spring")
+local text = require("text")
+
+local java = {}
+
+local SOURCES = "src/main/**/*.{java,kt,groovy}"
+local ADDRESS = "-Dserver.address=$HOST -Dserver.port=$PORT"
+
+local function enter(dir)
+  return dir == "" and "" or "cd " .. dir:gsub("/$", "") .. " && "
+end
+
+local function artifact_of(m)
+  return re.match(data.text(m.pom, "artifactId"), [[^[\w.-]+$]])
+end
+
+-- Returns the directory of the Maven build that includes a project which was initialized in one of its modules.
+local function find_outer_maven_build(m)
+  local outermost, is_member = nil, false
+  for _, dir in ipairs({ "../", "../../" }) do
+    for _, member in ipairs(data.texts(m:parse(dir .. "pom.xml"), "project", "modules", "module")) do
+      outermost, is_member = dir, is_member or member:match("([^/]+)/?$") == m.folder
+    end
+  end
+  return is_member and outermost or nil
+end
+
+-- An unpacked ZIP file may have lost a wrapper's permission to execute, so sh runs it.
+local function describe_maven(m)
+  local dir, cd, selection = m.top .. m.build_dir, enter(m.build_dir), ""
+  local outer = m.is_top and artifact_of(m) and find_outer_maven_build(m)
+  if outer then
+    dir, cd, selection = outer, "cd " .. outer .. " && ", (" --projects :%s --also-make"):format(artifact_of(m))
+    m.parent_builds = data.flatten(m:parse("../pom.xml"), "project") .. data.flatten(m:parse("../../pom.xml"), "project")
+    m:why("%spom.xml includes this module, so the build starts there and includes the modules that it depends on.", dir)
+  end
+  local maven = m:find(dir .. "mvnw") and "sh mvnw" or "mvn"
+  local build = ("%s%s --batch-mode --quiet -DskipTests%s package"):format(cd, maven, selection)
+  return { tool = "Maven", jars = "target", classes = "target/classes", build = build }
+end
+
+local function describe_gradle(m)
+  local gradle = m:find(m.top .. m.build_dir .. "gradlew") and "sh gradlew" or "gradle"
+  local outer = m.is_top and not m:find("{gradlew,settings.gradle,settings.gradle.kts}") and m:find("{../,../../}gradlew")
+  if outer then
+    gradle, m.parent_builds = "sh " .. outer, m:read_all(text.dir(outer) .. "build.gradle{,.kts}")
+  end
+  local build = enter(m.build_dir) .. gradle .. " --quiet assemble"
+  return { tool = "Gradle", jars = "build/libs", classes = "build/classes", build = build }
+end
+
+local function describe_build(m)
+  m.java = m:find("pom.xml") and m.member_of ~= "the Gradle build" and describe_maven(m) or describe_gradle(m)
+  m.java.build_files = data.flatten(m.pom) .. m.gradle .. m.parent_builds
+  m.libraries = m.artifacts:lines() .. "\n" .. re.replace(m.gradle, [[^[ \t]*(?://|test[A-Z]|developmentOnly).*]], "")
+  m.settings = spring.read_default_settings(m)
+  m:join_group("java " .. m.build_dir)
+end
+
+-- A module also has the dependencies of the modules that it depends on.
+local function share_libraries(project)
+  local by_name = {}
+  project:each_in("java", function(m)
+    local siblings = m.artifacts:map(tostring)
+    for name in re.each(m.libraries, [[project\(["'][\w.:-]*:([\w.-]+)]]) do
+      siblings:add(name)
+    end
+    m.java.siblings = siblings
+    by_name[m.java.tool == "Maven" and artifact_of(m) or m.folder] = { libraries = m.libraries, siblings = siblings }
+  end)
+  project:each_in("java", function(m)
+    local parts, reached = { m.libraries }, Set.new():extend(m.java.siblings)
+    for _, name in ipairs(reached) do
+      if by_name[name] then
+        parts[#parts + 1] = by_name[name].libraries
+        reached:extend(by_name[name].siblings)
+      end
+    end
+    m.libraries = table.concat(parts, "\n"):lower()
+  end)
+end
+
+-- The nodes have no build tool.
+local function replace_build_tool_commands(m)
+  local tool = [[^(?:(?:sh|bash) )?(?:\./)?(?:mvnw?|gradlew?) ]]
+  if re.has(m.command, tool .. [[.*(?:spring-boot:run|bootRun|quarkus(?::dev|Dev)|exec:java|\brun$)]]) then
+    m.command = nil
+    m:why("That command uses %s to start the application, so the built application runs instead.", m.java.tool)
+  end
+  if re.has(m.command, tool) or re.has(m.release, tool) then
+    m.problem = ('its Procfile runs %s, which the nodes do not have. Use a command such as "java -jar %s/app.jar '
+      .. 'migrate".'):format(m.java.tool, m.java.jars)
+  end
+end
+
+local function describe_quarkus(m)
+  m.description, m.kind = "a Quarkus project", "plain"
+  m.command = m.command or ("java -Dquarkus.http.host=$HOST -Dquarkus.http.port=$PORT -jar %s/quarkus-app/"
+    .. "quarkus-run.jar"):format(m.java.jars)
+  m.command = m.command:gsub("build/libs/", "build/")
+  m.include:add("target/quarkus-app", "build/quarkus-app")
+  m:why("The build depends on Quarkus.")
+  if re.has(m.libraries, "smallrye.health") then
+    m.health = "/q/health/ready"
+    m:why("It depends on SmallRye Health, so %s is its readiness probe.", m.health)
+  end
+  if re.has(m.libraries, "registry.prometheus") then
+    m.metrics = "/q/metrics"
+    m.private_paths:add(m.metrics)
+    m:why("It depends on the Prometheus registry of Micrometer, so %s is scraped.", m.metrics)
+  end
+end
+
+local function describe_gradle_application(m, main_class)
+  m.description, m.kind = "a Gradle project", "plain"
+  m.command = ('java %s -cp "$(echo build/install/*/lib)/*" %s'):format(ADDRESS, main_class)
+  m.group.tasks:add("installDist")
+  m.include:add("build/install")
+  m.ignore:add(".gradle")
+  m:why('The plugin "application" names the main class.')
+end
+
+local function describe_class_path(m, main_class)
+  main_class = re.match(data.flatten(m.pom), [[[mM]ain[._]?[cC]lass=([A-Za-z_][\w.]*)$]]) or main_class
+  m.description, m.kind = "a Maven project", "plain"
+  m.command = ("java %s -cp 'target/classes:target/dependency/*' %s"):format(ADDRESS, main_class)
+  m.group.tasks:add("dependency:copy-dependencies -DincludeScope=runtime")
+  m.include:add("target/classes", "target/dependency")
+  m:why("The build makes no JAR that contains the dependencies, so %s runs with a class path.", main_class)
+end
+
+local function describe_jar(m)
+  local jars, pom = m.java.jars, data.flatten(m.pom)
+  m.description, m.kind = ("a %s project"):format(m.java.tool), "plain"
+  if m.command then
+    m.include:add(jars)
+  else
+    local suffix = ""
+    if m.gradle:find("shadow") then
+      suffix = "-all"
+      m.group.tasks:add("shadowJar")
+    elseif re.has(pom, "descriptorRef=jar-with-dependencies") and not re.has(pom, "appendAssemblyId=false") then
+      suffix = "-jar-with-dependencies"
+    end
+    m.command = ("java %s -jar %s/*%s.jar"):format(ADDRESS, jars, suffix)
+    m.include:add(jars .. "/*.jar")
+    m.ignore:add("original-*.jar", "*-sources.jar", "*-javadoc.jar")
+    m:add_step("Check that the build makes an executable JAR")
+  end
+  if m.java.tool == "Gradle" then
+    m.ignore = Set.new(".gradle", "*-plain.jar")
+  end
+end
+
+local function describe_without_framework(m, main_file)
+  local gradle_main = m.java.tool == "Gradle" and re.has(m.gradle, [[\bapplication\b]])
+    and re.match(m.gradle, [=[mainClass(?:Name)?[ =.set(]*["']([A-Za-z_][\w.]*)["']]=])
+  local maven_main = m.java.tool == "Maven" and re.match(main_file, [[^src/main/java/([\w/]+)\.java$]])
+  local build_files = m.java.build_files
+  if m.command then
+    describe_jar(m)
+  elseif gradle_main then
+    describe_gradle_application(m, gradle_main)
+  elseif data.text(m.pom, "packaging") == "war" then
+    m.problem = "the build makes a WAR file, which needs an application server. Add a Dockerfile."
+  elseif maven_main and not re.has(build_files, "shade|assembly|micronaut|vertx-maven") then
+    describe_class_path(m, (maven_main:gsub("/", ".")))
+  elseif m:find(SOURCES) and not re.has(build_files, "shade|shadow|assembly|micronaut|vertx-maven|[mM]ain[._-]?[cC]lass") then
+    m.problem = "the build makes no executable JAR. Name a main class in the build, or the command in a Procfile, as "
+      .. '"web: COMMAND".'
+  else
+    describe_jar(m)
+  end
+end
+
+local function detect_application(m)
+  replace_build_tool_commands(m)
+  local main_file = m:find(SOURCES, [[(?:void|fun) main *\(]])
+  local spring_file = m:find(SOURCES, [[@SpringBootApplication|SpringApplication(?:\.run|Builder)|runApplication<]])
+  local is_spring_library = m.member_of and re.has(m.parent_builds, "spring(?:framework)?.boot")
+    and not re.has(data.flatten(m.pom), "spring-boot-maven-plugin|shade|assembly")
+    and not re.has(m.gradle, "spring(?:framework)?.boot|application")
+  if spring_file then
+    m.spring = {}
+    m:why("%s starts Spring Boot.", spring_file)
+  elseif re.has(m.libraries, "quarkus") and not m.is_parent then
+    describe_quarkus(m)
+  elseif m.is_parent or not (m.is_top or main_file) or is_spring_library then
+    m.is_library = true
+  elseif re.has(m.java.build_files, [[spring(?:framework)?\.boot]]) then
+    m.spring = {}
+    m:why("The build uses Spring Boot.")
+  else
+    describe_without_framework(m, main_file)
+  end
+end
+
+local function add_build(m)
+  m.build:add(table.concat({ m.java.build, table.unpack(m.group.tasks) }, " "))
+  local version = re.match(m.java.build_files, [[(?:properties\.(?:java\.version|maven\.compiler\.(?:release|target))=|]]
+    .. [[JavaLanguageVersion\.of\(|JavaVersion\.VERSION_)(1[89]|[2-9]\d)\b]])
+  if version then
+    m:add_step("Build with JDK %s or later, for example by setting JAVA_HOME. The release gets a Java runtime from that "
+      .. "JDK", version)
+  end
+end
+
+-- A project that is uploaded as it is gets its Java runtime in the build's output directory.
+local function add_runtime(m)
+  local runtime = m.java.jars .. "/flotilla"
+  local function with_runtime(command)
+    local arguments = re.match(command, "^java (.*)")
+    return arguments and ("sh %s/java.sh %s"):format(runtime, arguments)
+      or command and ("PATH=$PWD/%s/vendor/bin:$PATH && %s"):format(runtime, command)
+  end
+
+  m.helpers:add("java")
+  m.bundle:add(("sh .flotilla/prepare.sh - %s%s %s%s"):format(m.dir, m.java.classes, m.dir, runtime))
+  m.include:add(runtime)
+  if re.has(m.libraries, "micronaut") then
+    m.command = re.replace(m.command, [[-Dserver\.address=.* -Dserver]], "-Dmicronaut.server.host=$HOST -Dmicronaut.server")
+  end
+  m.command, m.release = with_runtime(m.command), with_runtime(m.release)
+end
+
+function java.apply(project)
+  project:each_in("java", describe_build)
+  share_libraries(project)
+  project:each_in("java", detect_application)
+  project:each_in("java", add_build)
+  project:each(spring.describe, function(m) return m.spring end)
+  project:each(add_runtime, function(m) return m.java and m.kind == "plain" end)
+end
+
+return java

@@ -1,0 +1,292 @@
+-- Works out the protocol and the probe of each service, what it needs, and the values of its variables.
+local re = require("re")
+local records = require("records")
+local Set = require("set")
+local text = require("text")
+
+local needs = {}
+
+local POSTGRES_URL = "postgres://app:${secret:db-password}@${DB_HOST}:${DB_PORT}/app"
+local SIGNING_KEY = "SECRET_KEY|(?:JWT|SESSION|COOKIE|AUTH|NEXTAUTH)_(?:SECRET|KEY|SECRET_KEY)"
+
+local function depends_on(m, pattern)
+  return re.match(m.libraries, pattern)
+end
+
+local function find_protocol_and_probe(m)
+  if re.has(m.source, [[grpc\.(?:server|aio\.server)\(|new grpc\.Server\(|\.AddGrpc\(]]) and m.kind ~= "django"
+    and not re.has(m.source, [[\b(?:createServer|express|[fF]astify|Koa|Flask|FastAPI)\(|\.Map(?:Controllers|RazorPages)\(]]) then
+    m.protocol, m.has_grpc_health = "h2", re.has(m.source, [[add_HealthServicer_to_server|Health\.service]])
+    m:why("It starts a gRPC server and no other server, so its protocol is h2.")
+  elseif m.java and depends_on(m, "grpc.(?:netty|services|server)") and not depends_on(m, "starter.web") then
+    m.protocol = "h2"
+    m:why("It depends on a gRPC server and on no web server, so its protocol is h2.")
+  end
+  if m.protocol or m.spring then
+    return
+  end
+  -- Only routes of the application itself count, because a router's prefix is unknown.
+  local route = [=[\bapp\.(?:get|route)\(["']]=]
+  local health = re.match(m.source, route .. [=[(/(?:readyz|healthz|health))["']]=])
+  if health then
+    m.health = m.health or health
+    m:why("It has a route for %s, which is its readiness probe.", m.health)
+  end
+  if depends_on(m, "prom") and re.has(m.source, route .. [=[/metrics["']]=]) then
+    m.metrics = "/metrics"
+    m.private_paths:add("/metrics")
+    m:why("It has a Prometheus client and a route for /metrics, which is scraped.")
+  end
+end
+
+local function find_registries(m, state)
+  if depends_on(m, "hashicorp/consul/api|^consul$|(?:python|py)-consul") then
+    m.needs:add("registry:consul")
+    m:why("It depends on a Consul client, which gets $CONSUL_HTTP_ADDR (registry:consul).")
+  end
+  if depends_on(m, "eureka.js.client|py.eureka.client") then
+    m.needs:add("registry:eureka")
+    m:why("It depends on a Eureka client, which gets $EUREKA_URL (registry:eureka).")
+  end
+  if depends_on(m, "nacos.(?:client|config|discovery|naming|sdk|spring)|(?:registry|datasource).nacos|^nacos$") then
+    m.needs:add("registry:nacos")
+    m.provided:add("NACOS_ADDR", "NACOS_USERNAME", "NACOS_PASSWORD")
+    m:why("It depends on a Nacos client, which gets $NACOS_ADDR, $NACOS_USERNAME and $NACOS_PASSWORD (registry:nacos).")
+    if not state.has_nacos then
+      m:add_step("If the project reads its configuration from Nacos, export that and run: flotilla import nacos FILE.zip "
+        .. "--project %s", m.project.id)
+    end
+    state.has_nacos = true
+  end
+  m.needs:add(m.registers and re.has(m.spring.name, "[_.]") and "register:" .. m.spring.name or nil)
+end
+
+local function find_written_directories(m)
+  local uploads = re.match(m.source, [=[(?:\bdest *:|UPLOADS?_(?:FOLDER|DIR)[A-Z]*["']?]? *=|\bcb\(null,) *["']]=]
+    .. [=[((?:\./)?(?:[\w-]+/)*uploads?)/?["']]=])
+  if uploads and not m.process then
+    m:add_step('%s stores uploaded files in %s, which needs a volume: add one for that directory under "volumes"', m.name, uploads)
+  end
+  local scratch = re.has(m.kind, "python|django|node|go")
+    and re.match(m.source, [=[(?:[mM]kdir[A-Za-z]*|makedirs|FileHandler|filename)[(:= ]+["'](?:\./)?(logs?|tmp)["'/]]=])
+  if scratch then
+    m.writable:add(m.below .. scratch)
+    m:why("It writes to %s, so each instance gets its own copy of that directory.", scratch)
+  end
+  -- Without a compiler for assets, such a file may be an upload, which must not be lost with the instance.
+  local assets = m.kind == "node" and depends_on(m, "^(?:uglify-js|terser|clean-css|sass|less|esbuild)$")
+    and re.match(m.source, [[writeFileSync\((?:__dirname *\+ *)?["'`](?:\.?/)?(static|public|dist|build)/]])
+  if assets then
+    m.writable:add(m.below .. assets)
+    m:why("It generates files in %s, so each instance gets its own copy of that directory.", assets)
+  end
+end
+
+local function add_user(m, program)
+  m.project.users[program] = (m.project.users[program] or Set.new()):add(m.name)
+end
+
+local function find_database(m)
+  if not m.has_own_database then
+    m.database = depends_on(m, "postgresql|driver/postgres|go-pg/|psycopg|asyncpg|^(?:pg|postgres)$|lib/pq|jackc/pgx") and "postgres"
+      or depends_on(m, "mariadb") or depends_on(m, "mysql")
+      or re.match(m:read("prisma/schema.prisma"), 'provider *= *"(postgres|mysql)') or m.database
+  end
+  if m.database then
+    add_user(m, m.database)
+    m:why("It uses a database (%s).", m.database)
+  end
+end
+
+-- A connection string in a variable with another name gets the URL that "flotilla add" provides.
+local function connect_go_database(m)
+  local function provide_url(name)
+    if name then
+      m:provide(name, POSTGRES_URL)
+      m:why("It reads %s, which gets the address of the database that flotilla add creates.", name)
+    end
+  end
+
+  if m.database == "postgres" then
+    provide_url(not re.has(m.source, '"(?:DATABASE|DB)_URL"')
+      and (re.match(m.source, '"((?:DB|DATABASE|POSTGRES|PG)_(?:URL|URI|DSN|SOURCE|CONN[A-Z_]*))"')
+        or re.match(m.source, [["([A-Z][A-Z\d_]*)", *"postgres(?:ql)?://]])))
+    -- Libraries for configuration put the application's prefix before the name of each variable.
+    local prefix = re.match(m.source, [[(?:PrefixLookuper|SetEnvPrefix|envconfig\.Process)\("([A-Za-z][A-Za-z\d]*)_?"]])
+    local name = prefix and re.match(m.source, '"((?:DATABASE|DB)_URL)[",]')
+    provide_url(name and prefix:upper() .. "_" .. name)
+  end
+  local switch = re.match(m.source, '"((?:RUN|AUTO)_MIGRAT(?:E|IONS?)|MIGRATE_ON_START(?:UP)?)[",]')
+  if switch then
+    m:provide(switch, "true")
+    m:why("It reads %s, which is set so that it creates its tables.", switch)
+  end
+end
+
+-- Variables such as DB_USER get the settings that "flotilla add" writes. Without a variable for the port, the
+-- application needs the standard port, which only the name "db" has.
+local function connect_database_settings(m)
+  local names = Set.new()
+  for name in re.each(m.source, [[\b(?:PROD_|PRODUCTION_)?(?:DB_|DATABASE_|POSTGRES_|POSTGRESQL_|PG_?|MYSQL_|TYPEORM_)]]
+    .. [[(?:HOST|HOSTNAME|SERVER|PORT|USER|USERNAME|PASS|PASSWORD|NAME|DATABASE|DB|DIALECT)\b]]) do
+    names:add(name)
+  end
+  local is_host, has_port = "(?:HOST|HOSTNAME|SERVER)$", re.has(names:lines(), "PORT$")
+  if not re.has(names:lines(), is_host) or not re.has(names:lines(), "PASS(?:WORD)?$") then
+    return
+  end
+  m:why("It reads %s, which get the settings of the database that flotilla add creates.", text.list(names))
+  m.provided:extend(names)
+  for _, name in ipairs(names) do
+    if not (has_port and (name == "DB_HOST" or name == "DB_PORT")) then
+      m:set_env(name, re.has(name, is_host) and (has_port and "${DB_HOST}" or "db") or name:find("PORT$") and "${DB_PORT}"
+        or re.has(name, "PASS(?:WORD)?$") and "secret:db-password" or name:find("DIALECT$") and m.database or "app")
+    end
+  end
+end
+
+local function find_servers(m)
+  if depends_on(m, [[nats-io/nats\.go|^nats$|nats-py|jnats]]) then
+    m:add_step('%s has a NATS client: add its streams and subjects to "needs", as queue:STREAM or subject:SUBJECT', m.name)
+  end
+  find_database(m)
+  if m.database and m.go then
+    connect_go_database(m)
+  end
+  if m.database and not m.python and not m.spring and not re.has(m.source, [[\bDATABASE_URL\b]]) then
+    connect_database_settings(m)
+  end
+  if depends_on(m, [[\b(?:io)?redis\b]]) and not m.own_servers:has("redis") then
+    add_user(m, "redis")
+    m:why("It has a Redis client.")
+  end
+  local client = depends_on(m, [[\b(?:mongo(?:db|ose)|pymongo|mongo-driver|amqp|amqplib|pika|kafka(?:js)?)\b]])
+  if client and not m.own_servers:has("mongo") then
+    m:add_step('%s depends on %s: add that server to flotilla.yaml as a service with "image", or name an existing server '
+      .. 'in "env"', m.name, client)
+  end
+end
+
+local function address_of(name)
+  return ("${%s_HOST}:${%s_PORT}"):format(text.variable(name), text.variable(name))
+end
+
+-- A client must not start without its configuration, even if the import is optional.
+local function connect_config_server(m, server)
+  local url, standard = "http://" .. address_of(server), text.variable(server) .. "_URL"
+  local variable = re.match(m.settings, [=[configserver:\$\{([A-Z][A-Z\d_]*)[:}]]=])
+  m.needs:add(server)
+  m.after:add(server)
+  m.provided:add(standard)
+  m:why("It is a client of the configuration server %s, and starts after it.", server)
+  if not variable and re.has(m.settings, "optional:configserver:[^,]") then
+    m:set_env("SPRING_CONFIG_IMPORT", "configserver:" .. url)
+    m:set_env("SPRING_CLOUD_CONFIG_URI", url)
+    return
+  elseif not variable and re.has(m.settings, [[configserver:https?://(?:localhost|127\.0\.0\.1)]]) then
+    records.stop("%s has a fixed address in spring.config.import, which no variable can override.\n"
+      .. "Change it to: configserver:${%s:http://localhost:8888}", m.name, standard)
+  elseif variable ~= standard then
+    m:provide(variable or "SPRING_CLOUD_CONFIG_URI", url)
+  end
+  m:set_env("SPRING_CLOUD_CONFIG_FAILFAST", "true")
+end
+
+-- A variable such as CART_SERVICE_ADDR that names another service gets the address of that service.
+local function connect_other_services(m)
+  local variables = Set.new()
+  for name in re.each(m.source .. m.settings, [[["'.{]([A-Z][A-Z\d_]*_(?:ADDR|ADDRESS|URL))\b]]) do
+    variables:add(not m.provided:has(name) and name or nil)
+  end
+  for _, variable in ipairs(variables) do
+    local wanted = "^" .. text.name(variable:match("^(.*)_")):gsub("%-", "-?") .. "(?:-?service)?$"
+    local missing, other = re.match(m.project.missing:lines(), wanted), re.match(m.project.names:lines(), wanted)
+    if missing then
+      m:add_step('%s reads %s, but %s is not deployed: add that service, and set the variable under "env"', m.name, variable, missing)
+    elseif other and other ~= m.name then
+      m.needs:add(other)
+      m.callees:add(other)
+      m.provided:add(variable)
+      m:why("It reads %s, which gets the address of %s.", variable, other)
+      if variable ~= text.variable(other) .. "_URL" then
+        m:set_env(variable, (variable:find("_URL$") and "http://" or "") .. address_of(other))
+      end
+    end
+  end
+end
+
+-- The Kubernetes manifest of a service shows which switches it needs in production.
+local function copy_kubernetes_switches(m)
+  local manifest = m:read_all(m.top .. "{kubernetes,kubernetes-manifests,k8s}/" .. m.name .. "{,-deployment}.{yaml,yml}", m.read_settings)
+  for name, value in re.each(manifest, [[\.containers\.env\.name=([A-Z][A-Z\d_]*)\n.*\.env\.value=([01]|true|false)$]]) do
+    if not m.env[name] and re.has(m.source, [[\b]] .. name .. [[\b]]) then
+      m:provide(name, value)
+      m:why("Its Kubernetes manifest sets %s.", name)
+    end
+  end
+end
+
+-- Keys that only the application itself uses are generated.
+local function generate_keys(m)
+  local names = Set.new()
+  for name in re.each(m.source, [[(?:env\.|environ\.get\(["']|environ\[["']|[gG]etenv\(["'])(]] .. SIGNING_KEY .. [[)\b]]) do
+    names:add(name)
+  end
+  for name in re.each(m.named:lines(), "^(?:" .. SIGNING_KEY .. ")$") do
+    names:add(name:find("SECRET") and name or nil)
+  end
+  for _, name in ipairs(names) do
+    local secret = m.owner .. "/" .. text.name(name)
+    m.secrets:add(secret)
+    m:provide(name, "secret:" .. secret)
+    m:why("It reads %s, which gets a generated secret.", name)
+  end
+end
+
+-- The user stores the other required values.
+local function list_unknown_variables(m)
+  m.provided:add("PORT", "HOST", "HOME", "PATH", "NODE_ENV", "DATABASE_URL", "REDIS_URL")
+  for _, name in ipairs(m.required) do
+    if not m.provided:has(name) and not re.has(name, "^(?:SPRING_DATA|EUREKA_|CONSUL_|ZOOKEEPER_)") then
+      local secret = m.project.id .. "/" .. text.name(name)
+      m:provide(name, "secret:" .. secret)
+      m:add_step("Set the required variable %s: flotilla secret set %s", name, secret)
+    end
+  end
+  for name in re.each(m:read_all(".env{,.example,.sample,.template,.dist}"), [[^(?:export )?([A-Z][A-Z\d_]*) *=]]) do
+    m.mentioned:add(name)
+  end
+  local optional = m.mentioned:map(function(name) return not m.provided:has(name) and name or nil end)
+  if #optional > 0 and not m.process then
+    m:add_step('%s may need these variables under "env": %s', m.name, text.list(optional))
+  end
+end
+
+function needs.apply(project)
+  local state = {}
+  project:each_service(function(m)
+    state.config_server = m.spring and m.spring.is_config_server and m.name or state.config_server
+  end)
+  project:each(find_protocol_and_probe, function(m)
+    return m.is_service and not m.is_worker and not m.site and not (m.go and m.go.package)
+  end)
+  project:each(function(m)
+    m.private_paths:add((m.python or m.language == "node") and depends_on(m, "prom-(?:client|bundle)|prometheus") and "/metrics" or nil)
+    find_registries(m, state)
+    find_written_directories(m)
+    find_servers(m)
+    if state.config_server and state.config_server ~= m.name and depends_on(m, "starter.config|config.client") then
+      connect_config_server(m, state.config_server)
+    end
+    if project:has_several_services() or #project.missing > 0 then
+      connect_other_services(m)
+    end
+    copy_kubernetes_switches(m)
+    if m.kind ~= "django" then
+      generate_keys(m)
+    end
+    list_unknown_variables(m)
+  end, function(m) return m.is_service and not m.site end)
+end
+
+return needs

@@ -1,0 +1,120 @@
+-- Data in any language: SQLite files, and directories that need a volume.
+local re = require("re")
+local Set = require("set")
+local text = require("text")
+
+local storage = {}
+
+local SQLITE_END = [[\.(?:db3?|sqlite3?)]]
+local SQLITE_PATH = [[((?:\.\.?/)*(?:[\w-]+/)*\w[\w.-]*]] .. SQLITE_END .. [[)(?:["'`?]|$)]]
+
+local function uses_sqlite(m)
+  -- Where DATABASE_URL can name a server, SQLite is only the default for development.
+  if re.has(m.source, "DATABASE_UR[LI]") and re.has(m.libraries, "postgres|psycopg|asyncpg|^pg$|lib/pq|pgx|mysql|sqlalchemy") then
+    return false
+  end
+  return re.has(m.source, [[sqlite3?["':]|^(?:import|from) .*sqlite3]]) or not m.go and re.has(m.libraries, "sqlite")
+    or m:find("prisma/schema.prisma", 'provider *= *"sqlite') ~= nil
+end
+
+-- Returns the code with each path that starts at the file's own directory in the form: __dirname "a/b.db"
+local function read_with_joined_paths(m, path)
+  local code = re.has(path, [[\.(?:ya?ml|properties)$]]) and m:read_settings(path) or m:read(path)
+  code = re.replace(code, [[^[ \t]*(?://|#|\*|import |from ).*|.*require\(["'][./A-Za-z_]*\.db["'].*]], "")
+  code = re.replace(code, [[(?:__dirname|__file__\)+(?:\.resolve\(\))?(?:\.parent)?|[bB](?:ase|ASE)_?(?:dir|DIR))[}]?]]
+    .. [[(?:, *| *[+/] *)?["']?/?]], '__dirname "')
+  for _ = 1, 3 do
+    code = re.replace(code, [=[(__dirname "[^"']*)["'] *[,/] *["']]=], "%1/")
+  end
+  return code
+end
+
+-- A path may start at the working directory or at its source file. "./" separates the part that the code names.
+local function add_sqlite_paths(m, file, paths)
+  for before, path in re.each(read_with_joined_paths(m, file),
+    [[^(.*)(?:["'`]|sqlite:///|sqlite:|file:|^[A-Za-z.-]+=)]] .. SQLITE_PATH) do
+    local is_for_tests = re.has(path, "(?:^|[/_.-])test[_.-]")
+    local is_computed = re.has(before, [[(?:[jJ]oin|resolve)\(.*, *$|[+/] *$]]) and not re.has(before, [[cwd\(\), *$]])
+    if not is_for_tests and before:find("__dirname $") then
+      paths:add(m.below .. text.dir(file) .. "./" .. path, m.python and m.below .. "./" .. path)
+    elseif not is_for_tests and not is_computed and not path:find("../../", 1, true) then
+      paths:add(m.below .. path)
+    end
+  end
+end
+
+local function find_sqlite_paths(m)
+  local paths = Set.new()
+  for _, file in ipairs(m:list("**/*.{go,py,js,mjs,cjs,ts,java,kt,properties,toml,yaml,yml}")) do
+    if not re.has(file, "(?:^|[/_.])(?:tests?|spec|conftest)[/_.]|compose") and m:find(file, SQLITE_END .. [[(?:["'`?]|$)]]) then
+      add_sqlite_paths(m, file, paths)
+    end
+  end
+  return paths
+end
+
+local function link_sqlite_files(m, paths, volume)
+  local setup = ("sh %s.flotilla/sqlite.sh %s && cd $STATE_DIRECTORY/release/app && "):format(m.below, table.concat(paths, " "))
+  m.command, m.release = setup .. m.command, m.release and setup .. m.release
+  m.volumes:add(volume .. ":.flotilla/data")
+  m.helpers:add("sqlite")
+  m.include:add(m.below .. ".flotilla")
+  for _, path in ipairs(paths) do
+    m:why("It keeps the SQLite database %s, which is stored on the volume %s.", path:gsub("^.*%./", ""), volume)
+  end
+end
+
+local function keep_directory(m, dir, volume)
+  m.volumes:add(volume .. ":" .. m.below .. dir)
+  m:why("It keeps its data in %s, which is the volume %s.", dir, volume)
+end
+
+-- A directory with such a name that the code creates holds the application's data.
+local function find_node_data_dir(m)
+  local named, uploads = re.match(m.source,
+    [=[(?:\|\||\?\?|[=:]|mkdir(?:Sync)?\() *["'](?:\./(data|uploads|storage)/?|(uploads)/)["']]=])
+  local dir = named and re.has(m.source, [[\b(?:mkdir(?:Sync)?|multer)\(]]) and named .. uploads
+  return dir and not m:find(dir .. "/*") and dir or nil
+end
+
+-- The commands of one module share its volume.
+local function add_volume(m)
+  local volume = (m.is_top and m.project.id or text.name(m.path)):sub(1, 58) .. "-data"
+  -- sitecustomize.py moves the SQLite files of Python's frameworks, whose paths are often computed.
+  local has_sqlite = m.kind ~= "python" and m.kind ~= "django" and not m.data_dir and uses_sqlite(m)
+  local paths = has_sqlite and m.command and not m.dockerfile and m.kind ~= "next" and find_sqlite_paths(m) or {}
+  if m.data_dir and m.dockerfile then
+    m:add_step('%s keeps its data in %s, which is lost with each container: add a volume for that directory under '
+      .. '"volumes"', m.name, m.data_dir)
+  elseif m.data_dir then
+    keep_directory(m, m.data_dir, volume)
+  elseif #paths > 0 then
+    link_sqlite_files(m, paths, volume)
+  elseif has_sqlite then
+    m:add_step('%s uses SQLite, and its file has no volume yet: add one under "volumes", and configure the database\'s '
+      .. "path in it", m.name)
+  elseif m.kind == "node" and find_node_data_dir(m) then
+    keep_directory(m, find_node_data_dir(m), volume)
+  end
+end
+
+-- These paths are computed, so the user must name the directory.
+local function warn_of_other_data(m)
+  if re.has(m.source, [[\bUPLOADS?_(?:FOLDER|DIR)]]) then
+    m:add_step('%s has a directory for uploaded files, which needs a volume: add one for that directory under "volumes"', m.name)
+  end
+  if re.has(m.source, [[os\.User(?:Home|Config)Dir\(|\bgap\.User\b|xdg\.Data|\bhomedir\(\)|Path\.home\(|]]
+    .. [[expanduser\(["']~|user_data_(?:dir|path)|"user\.home"]]) then
+    m:add_step("%s uses its home directory, which is emptied with each release: if it keeps data there, add a volume "
+      .. 'under "volumes" and configure that path', m.name)
+  end
+end
+
+function storage.apply(project)
+  project:each(add_volume, function(m) return m.is_service and not m.site end)
+  project:each(warn_of_other_data, function(m)
+    return m.is_service and not m.site and not m.process and #m.volumes == 0 and m.kind ~= "django"
+  end)
+end
+
+return storage
