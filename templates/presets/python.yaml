@@ -1,6 +1,7 @@
 helpers: [prepare.py, sitecustomize.py, python.sh, flotilla_asgi.py]
 prepare: ['{{cd}}python3 .flotilla/prepare.py 3.11 3.12 3.13']
 dir: '{{dir}}'
+gitignore: 'true'
 include: [.flotilla]
 ignore: [.env, '.env.*', __pycache__, /.venv, /venv]
 env:

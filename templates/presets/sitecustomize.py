@@ -1,5 +1,6 @@
-"""Sets up every python3 command of an instance: its packages, variables and SQLite files. Python imports this file at startup."""
+"""Sets up every python3 command of an instance: its packages, variables, SQLite files and proxy headers. Python imports this file at startup."""
 
+import importlib.util
 import os
 import re
 import shutil
@@ -52,14 +53,17 @@ def derive_variables() -> None:
 
 
 def move_sqlite_files(volume: str) -> None:
-    """Opens the project's SQLite files in the volume, because the release is read-only. An uploaded file is the initial content."""
+    """Opens the project's SQLite files in the volume, because the release is read-only. An uploaded file is the initial content.
+
+    $SQLITE_FILE names another such file, in a temporary directory.
+    """
     import sqlite3
 
     root, connect = os.path.dirname(os.path.realpath(HERE)), sqlite3.connect
 
     def connect_in_volume(database, *args, **options):
         path = os.fsdecode(database)
-        name = os.path.relpath(path or ".", root)
+        name = path.lstrip("/") if path == os.environ.get("SQLITE_FILE") else os.path.relpath(path or ".", root)
         if path not in ("", ":memory:") and not path.startswith("file:") and not name.startswith(("..", ".flotilla")):
             database = os.path.join(root, volume, name)
             os.makedirs(os.path.dirname(database), exist_ok=True)
@@ -70,7 +74,22 @@ def move_sqlite_files(volume: str) -> None:
     sqlite3.connect = sqlite3.dbapi2.connect = connect_in_volume
 
 
+def trust_gateway() -> None:
+    """Gives Gunicorn's application the visitor's address. The gateway sets X-Real-IP, and removes the one that a client sends."""
+    wsgi = importlib.import_module("gunicorn.http.wsgi")
+    create = wsgi.create
+
+    def create_for_visitor(*args, **options):
+        response, environ = create(*args, **options)
+        environ["REMOTE_ADDR"] = environ.get("HTTP_X_REAL_IP") or environ.get("REMOTE_ADDR", "")
+        return response, environ
+
+    vars(wsgi)["create"] = create_for_visitor
+
+
 use_packages()
 derive_variables()
 if os.environ.get("SQLITE_DIRECTORY"):
     move_sqlite_files(os.environ["SQLITE_DIRECTORY"])
+if any(os.path.basename(word) == "gunicorn" for word in getattr(sys, "orig_argv", [])[:3]) and importlib.util.find_spec("gunicorn"):
+    trust_gateway()

@@ -1,6 +1,7 @@
 -- "flotilla add" chooses its own names and passwords, so a host in the code gets the server that Compose defines for it.
 local data = require("data")
 local re = require("re")
+local reader = require("compose_reader")
 local Set = require("set")
 
 local compose_servers = {}
@@ -19,10 +20,7 @@ local function names_host(m, name)
 end
 
 local function add_server(m, name, service, program, file)
-  local env = data.new_map()
-  for variable, value in re.each(data.flatten(service, "environment"), [[^=?([A-Za-z_]\w*)=(.*)]]) do
-    data.put(env, variable, value)
-  end
+  local env = service.environment
   env.PGDATA = nil
   if re.has(data.flatten(env), "PASSWORD|AUTH_METHOD") then
     m:add_step("flotilla.yaml has the password of %s from %s, which anyone with the repository knows: before you store "
@@ -50,7 +48,7 @@ local function connect(m, name, service, file)
   end
   m.has_own_database = m.has_own_database or program ~= "redis" and program ~= "mongo"
   m.own_servers:add(program)
-  if re.has(data.flatten(service), [[^(?:env_file|command|secrets|extends|environment.*\$|volumes.*initdb)]]) then
+  if re.has(data.flatten(service), "^(?:env_file|command|secrets|environment.*" .. reader.UNKNOWN .. "|volumes.*initdb)") then
     m:add_step('%s connects to the host "%s" of %s: copy that service from the output of flotilla import compose', m.name, name, file)
     return
   end
@@ -63,11 +61,9 @@ local function connect(m, name, service, file)
 end
 
 function compose_servers.apply(project)
-  local file = project.modules[1]:find("{compose,docker-compose}.{yaml,yml}")
-  local model = file and project.modules[1]:parse(file)
   project:each(function(m)
-    for name, service in data.entries(model, "services") do
-      connect(m, name, service, file)
+    for name, service in data.entries(project.compose_services) do
+      connect(m, name, service, project.compose_file)
     end
   end, function(m) return m.is_service and not m.site end)
 end

@@ -62,10 +62,16 @@ function data.list(...)
   return type(value) == "table" and not data.is_map(value) and value or { value }
 end
 
--- Returns the lines of a text without the white space around them. YAML also ends a line at U+0085, U+2028 and U+2029.
+-- YAML also ends a line at U+0085, U+2028 and U+2029, so they would split a line of the service file.
+function data.blank_separators(value)
+  local has_any = value:find("\u{85}", 1, true) or value:find("\xe2\x80", 1, true)
+  return has_any and (value:gsub("\u{85}", " "):gsub("\xe2\x80[\xa8\xa9]", " ")) or value
+end
+
+-- Returns the lines of a text without the white space around them.
 function data.lines(value)
   local lines = {}
-  for line in value:gsub("\u{85}", " "):gsub("\xe2\x80[\xa8\xa9]", " "):gmatch("[^\r\n]+") do
+  for line in data.blank_separators(value):gmatch("[^\r\n]+") do
     lines[#lines + 1] = line:find("%S") and text.trim(line) or nil
   end
   return lines

@@ -1,14 +1,17 @@
 -- Decides which modules are built from their Dockerfile, and describes those services.
+local data = require("data")
+local image_frameworks = require("image_frameworks")
 local modules = require("modules")
 local re = require("re")
+local reader = require("dockerfile_reader")
 local Set = require("set")
 local spring = require("spring")
 
 local dockerfile = {}
 
-local COPIES = [[^[ \t]*(?:COPY|ADD|copy|add)(?: +--(?:chown|chmod|link)[^ ]*)* +(?:\./)?]]
-local EXPOSE = [[^[ \t]*(?:EXPOSE|expose)[ \t]+]]
-local COMMAND = [[^[ \t]*(?:CMD|ENTRYPOINT).*]]
+local COPIES = [[^(?:COPY|ADD)(?: +--(?:chown|chmod|link)[^ ]*)* +(?:\./)?]]
+local COMMAND = "^(?:CMD|ENTRYPOINT).*"
+local MIGRATES = [[migrat|db:prepare|(?:db|alembic) upgrade|prestart\.sh]]
 
 -- A Dockerfile at the top builds the whole repository, unless a build or a workspace has several services.
 local function choose(m)
@@ -55,8 +58,8 @@ end
 
 local function describe_build(m, instructions)
   local dir = re.quote(m.dir)
-  m.context = m.path
-  if not m.is_top and re.has(instructions, COPIES .. dir) then
+  m.context = m.declared and data.text(m.declared.keys, "build", "context") or m.path
+  if not m.is_top and not m.declared and re.has(instructions, COPIES .. dir) then
     m.context, m.build_file = ".", m.dir .. m.dockerfile
     m:why("The %s copies %s, so the image is built from the top of the repository.", m.dockerfile, m.dir)
   end
@@ -73,53 +76,94 @@ end
 
 -- An image needs no EXPOSE, so the port may be only in its command, or in the source. Returns the port, true if the
 -- image has one that is unknown, or nil.
-local function find_port(m, instructions)
-  local exposed = instructions
-  for name, value in re.each(instructions, [[^[ \t]*(?:ARG|ENV) +([A-Za-z_]+)[= ]"?(\d+)"?$]]) do
-    exposed = re.replace(exposed, ([[\$(?:[{]%s(?::-\d+)?}|%s\b)]]):format(name, name), value)
-  end
-  exposed = re.replace(exposed, [[\b\d+/udp\b|\b(?:9229|5005|5678|2345)(?:/tcp)?\b]], "")
-  local last_stage = ("\n" .. exposed):match("^.*\n%s*[Ff][Rr][Oo][Mm] (.*)") or exposed
-  local is_web_server = re.has(last_stage:match("[^\n]*"), [[^(?:.*/)?(?:nginx|httpd|caddy)\b]])
-    and not re.has(last_stage, COMMAND .. [[\d{2}]])
+local function find_port(m)
+  local image = m.image
+  local command = image.entrypoint .. " " .. image.command
+  local is_web_server = re.has(image.base, [[^(?:.*/)?(?:nginx|httpd|caddy)\b]]) and not re.has(command, [[\d{2}]])
   local listener = m:find("{,src/}*.{js,mjs,ts}", [[\.listen\(]])
-  return re.match(last_stage, EXPOSE .. [[(\d+)]]) or is_web_server or re.match(exposed, EXPOSE .. [[(\d+)]])
-    or re.has(exposed, EXPOSE .. [[\$]])
-    or re.match(instructions, COMMAND .. [[(?:port[", =]+|0\.0\.0\.0:|[" ]:|http\.server[", ]+)(\d{2,5})]])
-    or re.has(instructions, COMMAND .. "(?:uvicorn|fastapi)") and "8000"
+  return image.ports[1] or is_web_server or image.all_ports[1] or image.has_unknown_port
+    or re.match(command, [[(?:port[ =]+|0\.0\.0\.0:| :|http\.server +)(\d{2,5})]])
+    or re.has(command, "uvicorn|fastapi") and "8000"
+    or re.match(image.env.ASPNETCORE_URLS, [[:(\d+)]]) or m.framework == "Rails" and "3000"
     or listener and (re.match(m:read(listener), [[(?:\.listen\(|(?:port|PORT) *= *)(\d{2,5})]]) or true)
     or m.spring and "8080"
     or m.go and re.match(m.source, [[(?:Run|Start|Listen|Serve|Addr)[(:] *(?:"tcp", *)?"[\d.]*:(\d{2,5})"]])
 end
 
-local function describe(m)
-  local instructions = m:read(m.dockerfile)
-  m.steps, m.reasons, m.is_front_end = Set.new(), m.builds_front_end and m.reasons or Set.new(), false
-  if #m.helpers > 0 then
+-- Returns the image's command, with the text of the project's scripts that it names.
+local function read_start(m)
+  local service = m.declared and m.declared.service or {}
+  local parts = { m.image.entrypoint, m.image.command, table.concat(data.texts(service.entrypoint), " "),
+    table.concat(data.texts(service.command), " ") }
+  local command = table.concat(parts, " ")
+  for name in re.each(command, [[[\w.-]*(?:\.sh|entrypoint[\w.-]*)]]) do
+    parts[#parts + 1] = m:read_all("{,*/,*/*/}" .. name)
+  end
+  parts[#parts + 1] = re.has(command, [[\b(?:npm|yarn|pnpm)\b]]) and data.text(m.package, "scripts", "start") or nil
+  return table.concat(parts, "\n")
+end
+
+-- The image's own command replaces that of the web process. Other commands of a Procfile run in the image.
+local function choose_commands(m)
+  local needed_migration = m.release
+  m.command = m.process and not m.declared and modules.procfile_command(m, m.process) or nil
+  m.release = not m.process and modules.procfile_command(m, "release") or nil
+  if m.process or m.release or re.has(read_start(m), MIGRATES) or m.project.has_migration_job then
+    return
+  elseif m.migration then
+    m.release = m.migration
+    m:why('"%s" migrates the database before each release.', m.release)
+  elseif needed_migration then
+    m:add_step('The image of %s does not migrate its database: add the program for that to it, and set "release"', m.folder)
+  end
+end
+
+-- What the rules of a language have provided for a process is not in an image.
+local function forget_process(m)
+  local has_production_settings = m.kind == "django" or m.kind == "python"
+  m.steps = Set.new()
+  m.reasons = m.builds_front_end and m.reasons or m.declared and Set.new(m.project.compose_file .. " declares it.") or Set.new()
+  if has_production_settings and not m.declared then
     m:add_step("Check that the image has production settings, or else remove flotilla.yaml and run flotilla init --no-dockerfile")
   end
-  describe_build(m, instructions)
-  local port = find_port(m, instructions)
+  if m.python then
+    m.uses_sqlite = m.django and m.django.has_sqlite or not m.django and m.needs_volume
+    m.database = not m.python.lacks_driver and m.database or nil
+    m.python.derived.DATABASE_DRIVER = not m.python.lacks_driver and m.python.derived.DATABASE_DRIVER or nil
+    m.provided = m.provided:map(function(name) return not re.has(name, "SECRET_KEY|ALLOWED_HOSTS") and name or nil end)
+  end
+  m.is_front_end, m.is_library, m.needs_volume, m.serves_sources = false, false, false, false
+  m.bundle, m.helpers, m.writable, m.site, m.problem = Set.new(), Set.new(), Set.new(), nil, nil
+end
+
+local function configure_framework(m)
+  if m.spring then
+    spring.configure_image(m)
+  elseif m.framework then
+    image_frameworks.describe(m)
+  elseif m.python and m.python.application then
+    m:set_env("FORWARDED_ALLOW_IPS", "*")
+  elseif m.language == "other" or m.language == "rust" or not m.language and m.is_top then
+    m:why("flotilla init does not know its framework, so check the database, the migrations and the keys yourself.")
+  end
+end
+
+local function describe(m)
+  m.image = reader.read(m, m.dockerfile, m.declared and data.text(m.declared.service, "build", "target"))
+  forget_process(m)
+  describe_build(m, m.image.text)
+  local port = m.declared and m.declared.keys.port or find_port(m)
   m.port = type(port) == "string" and port or nil
-  if not port and not m.is_top and not m.kind and not re.has(m.folder, "web|front|api|server|service|app|ui|site|proxy|nginx") then
+  if not port and not m.is_top and not m.kind and not m.declared
+    and not re.has(m.folder, "web|front|api|server|service|app|ui|site|proxy|nginx") then
     m.is_worker = true
     m:why("The %s names no port, so it is a worker.", m.dockerfile)
   end
-  if m.spring then
-    spring.configure_image(m)
-  elseif m.python and m.python.application then
-    m:set_env("FORWARDED_ALLOW_IPS", "*")
-  end
-  -- The image's own command replaces that of the web process. Other commands of a Procfile run in the image.
-  m.command = m.process and modules.procfile_command(m, m.process)
-  m.release = m.has_own_release and modules.procfile_command(m, "release") or nil
-  if m.django and m.django.has_media then
-    m:add_step('Uploaded files are lost with each container of %s: add a volume for MEDIA_ROOT under "volumes"', m.folder)
-  end
-  m.description, m.kind, m.is_library, m.needs_volume = "a Dockerfile", "dockerfile", false, false
-  m.bundle, m.helpers, m.writable, m.site, m.problem = Set.new(), Set.new(), Set.new(), nil, nil
-  local base = ("\n" .. instructions):match("^.*\n%s*[Ff][Rr][Oo][Mm] ([^\n]*)")
-  local database = not m.is_top and re.match(base, "^(?:.*/)?(postgres|postgis|mysql|mariadb|mongo|redis)(?:[:@ ]|$)")
+  m.description, m.kind = "a Dockerfile", "dockerfile"
+  configure_framework(m)
+  choose_commands(m)
+  local database = not m.is_top and not m.declared
+    and re.match(m.image.base, "^(?:.*/)?(postgres|postgis|mysql|mariadb|mongo|redis)(?:[:@]|$)")
   if database then
     m.problem = ("its image is a database (%s), which needs a volume and a password. Use flotilla add, or flotilla "
       .. "import compose."):format(database)
@@ -127,7 +171,7 @@ local function describe(m)
 end
 
 function dockerfile.apply(project)
-  project:each(choose)
+  project:each(choose, function() return not project.follows_compose end)
   project:each(describe, function(m) return m.dockerfile end)
 end
 

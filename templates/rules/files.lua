@@ -28,7 +28,8 @@ end
 
 -- Returns the lines that are not empty, each with "\n" and no other white space at its end. A missing file has none.
 function files.read(m, path)
-  return host.read_lines(m.dir .. path, re.has(path, CODE) and SOURCE_LINE_MAX or math.maxinteger)
+  local lines = host.read_lines(m.dir .. path, re.has(path, CODE) and SOURCE_LINE_MAX or math.maxinteger)
+  return data.blank_separators(lines)
 end
 
 -- Returns the first path that is safe in a command. With a `pattern`, the file must match, and its captures follow.
@@ -95,9 +96,10 @@ local function parse(m, path, source)
 end
 
 -- Returns the tree of a JSON, XML, TOML or YAML file. The result is nil if the file is missing or, after a warning, if
--- it is not valid.
-function files.parse(m, path)
-  return parse(m, path, host.read(m.dir .. path))
+-- it is not valid. The function `adapt` may change the text first.
+function files.parse(m, path, adapt)
+  local source = host.read(m.dir .. path)
+  return parse(m, path, adapt and adapt(source) or source)
 end
 
 local function flatten_properties(source)

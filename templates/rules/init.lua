@@ -7,7 +7,7 @@ local service_file = require("service_file")
 local Set = require("set")
 local text = require("text")
 
-local STAGES = { "modules", "rust", "java", "go", "python", "node", "services", "storage", "compose_servers", "needs" }
+local STAGES = { "modules", "rust", "java", "go", "python", "node", "compose", "services", "storage", "compose_servers", "needs" }
 
 local function analyze(input)
   local project = records.new_project(input)
@@ -21,7 +21,7 @@ local function analyze(input)
     return project
   end
   -- If the services have no clear entry point, a Dockerfile at the top decides what runs.
-  if project.has_builder and not project.no_dockerfile and not project.prefers_top_dockerfile
+  if project.has_builder and not project.follows_compose and not project.no_dockerfile and not project.prefers_top_dockerfile
     and project.modules[1]:find("{Containerfile,Dockerfile}") then
     input.prefers_top_dockerfile = true
     return analyze(input)

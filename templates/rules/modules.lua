@@ -1,6 +1,8 @@
 -- Finds the modules of a repository, the language of each module, and the processes of its Procfile.
 local data = require("data")
+local image_frameworks = require("image_frameworks")
 local re = require("re")
+local shell = require("shell")
 local text = require("text")
 
 local modules = {}
@@ -31,7 +33,7 @@ end
 
 local function add_java_members(m)
   for _, dependency in ipairs(data.list(m.pom, "dependencies", "dependency")) do
-    if data.text(dependency, "scope") ~= "test" then
+    if data.text(dependency, "scope") ~= "test" and data.text(dependency, "optional") ~= "true" then
       m.artifacts:add(data.text(dependency, "artifactId"))
     end
   end
@@ -116,6 +118,15 @@ local function add_folders(top)
   end
 end
 
+local function read_procfile(m)
+  local lines = re.replace(m:read("Procfile"), [[^[ \t]*#.*\n|^[ \t]+]], "")
+  local other = re.match(re.replace(lines, [[^[\w-]+[ \t]*:.+\n]], ""), "^[^#].*")
+  if other then
+    m:warn("Procfile", ('the line "%s" does not have the form "web: COMMAND"'):format(other:sub(1, 80)))
+  end
+  return lines
+end
+
 local function discover(m)
   m.top = m.dir:gsub("[^/]+/", "../")
   m.folder = m.project.folder:gsub("[^%w_.-]", "-")
@@ -128,7 +139,8 @@ local function discover(m)
   m.gradle = m:read_all("build.gradle{,.kts}")
   m.package = m:parse("package.json")
   m.pyproject = m:parse("pyproject.toml")
-  m.procfile = m:read("Procfile")
+  m.procfile = read_procfile(m)
+  m.example = shell.read_variables(m:read_all("{.env.{example,sample,template,dist},{,.}example.env,env.example}"))
   m:join_group("module " .. m.dir)
 
   add_java_members(m)
@@ -185,6 +197,16 @@ local function choose_script_language(m, start)
   return nil
 end
 
+local function describe_other_language(m, manifest)
+  m.language, m.source = "other", m:read_all("**/*.{cs,rb,php,ex,exs}")
+  if re.has(m.procfile, [[^[\w-]+[ \t]*:.]]) then
+    m.description, m.kind = "a Procfile", "plain"
+    m:add_step("flotilla init cannot build this language: build the project and install its dependencies in its directory")
+  else
+    m.problem = ("flotilla init has no rules for %s. Add a Dockerfile."):format(manifest)
+  end
+end
+
 local function detect_language(m)
   local start = data.text(m.package, "scripts", "start")
   local foreign = m:find("{Gemfile,composer.json,mix.exs,*.csproj}")
@@ -197,18 +219,17 @@ local function detect_language(m)
     m.language = "rust"
   elseif is_python_application(m, re.match(m.procfile, "^web[ \t]*:.*"), start) then
     m.language = "python"
+  elseif image_frameworks.detect(m) or m:find("mix.exs") then
+    describe_other_language(m, foreign or "its .csproj")
   elseif m:find("Gemfile") and m:find("index.html") and not m:find("{_config.yml,config.ru,package.json,Procfile}") then
     m.language = nil -- The Gemfile is for tools, or for the preview of a site that needs no build.
   elseif foreign and not re.has(start, [[\b(?:node|nodemon|next|nest|tsx)\b]]) and not re.has(m.procfile, "^[A-Za-z]")
     and not m:find("{main,app,server}.py") then
-    m.language = "other"
-    m.problem = ("flotilla init has no rules for %s. Add a Dockerfile."):format(foreign)
-    m.source = m:read_all("**/*.{cs,rb,php,ex}")
+    describe_other_language(m, foreign)
   else
     m.language = choose_script_language(m, start)
     if not m.language and re.has(m.procfile, [[^[\w-]+[ \t]*:.]]) then
-      m.language, m.description, m.kind = "other", "a Procfile", "plain"
-      m:add_step("Build the project and install its dependencies in its directory")
+      describe_other_language(m)
     end
   end
 end

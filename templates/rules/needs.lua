@@ -1,13 +1,14 @@
 -- Works out the protocol and the probe of each service, what it needs, and the values of its variables.
+local data = require("data")
+local databases = require("databases")
+local keys = require("keys")
 local re = require("re")
 local records = require("records")
 local Set = require("set")
+local shell = require("shell")
 local text = require("text")
 
 local needs = {}
-
-local POSTGRES_URL = "postgres://app:${secret:db-password}@${DB_HOST}:${DB_PORT}/app"
-local SIGNING_KEY = "SECRET_KEY|(?:JWT|SESSION|COOKIE|AUTH|NEXTAUTH)_(?:SECRET|KEY|SECRET_KEY)"
 
 local function depends_on(m, pattern)
   return re.match(m.libraries, pattern)
@@ -82,84 +83,11 @@ local function find_written_directories(m)
   end
 end
 
-local function add_user(m, program)
-  m.project.users[program] = (m.project.users[program] or Set.new()):add(m.name)
-end
-
-local function find_database(m)
-  if not m.has_own_database then
-    m.database = depends_on(m, "postgresql|driver/postgres|go-pg/|psycopg|asyncpg|^(?:pg|postgres)$|lib/pq|jackc/pgx") and "postgres"
-      or depends_on(m, "mariadb") or depends_on(m, "mysql")
-      or re.match(m:read("prisma/schema.prisma"), 'provider *= *"(postgres|mysql)') or m.database
-  end
-  if m.database then
-    add_user(m, m.database)
-    m:why("It uses a database (%s).", m.database)
-  end
-end
-
--- A connection string in a variable with another name gets the URL that "flotilla add" provides.
-local function connect_go_database(m)
-  local function provide_url(name)
-    if name then
-      m:provide(name, POSTGRES_URL)
-      m:why("It reads %s, which gets the address of the database that flotilla add creates.", name)
-    end
-  end
-
-  if m.database == "postgres" then
-    provide_url(not re.has(m.source, '"(?:DATABASE|DB)_URL"')
-      and (re.match(m.source, '"((?:DB|DATABASE|POSTGRES|PG)_(?:URL|URI|DSN|SOURCE|CONN[A-Z_]*))"')
-        or re.match(m.source, [["([A-Z][A-Z\d_]*)", *"postgres(?:ql)?://]])))
-    -- Libraries for configuration put the application's prefix before the name of each variable.
-    local prefix = re.match(m.source, [[(?:PrefixLookuper|SetEnvPrefix|envconfig\.Process)\("([A-Za-z][A-Za-z\d]*)_?"]])
-    local name = prefix and re.match(m.source, '"((?:DATABASE|DB)_URL)[",]')
-    provide_url(name and prefix:upper() .. "_" .. name)
-  end
-  local switch = re.match(m.source, '"((?:RUN|AUTO)_MIGRAT(?:E|IONS?)|MIGRATE_ON_START(?:UP)?)[",]')
-  if switch then
-    m:provide(switch, "true")
-    m:why("It reads %s, which is set so that it creates its tables.", switch)
-  end
-end
-
--- Variables such as DB_USER get the settings that "flotilla add" writes. Without a variable for the port, the
--- application needs the standard port, which only the name "db" has.
-local function connect_database_settings(m)
-  local names = Set.new()
-  for name in re.each(m.source, [[\b(?:PROD_|PRODUCTION_)?(?:DB_|DATABASE_|POSTGRES_|POSTGRESQL_|PG_?|MYSQL_|TYPEORM_)]]
-    .. [[(?:HOST|HOSTNAME|SERVER|PORT|USER|USERNAME|PASS|PASSWORD|NAME|DATABASE|DB|DIALECT)\b]]) do
-    names:add(name)
-  end
-  local is_host, has_port = "(?:HOST|HOSTNAME|SERVER)$", re.has(names:lines(), "PORT$")
-  if not re.has(names:lines(), is_host) or not re.has(names:lines(), "PASS(?:WORD)?$") then
-    return
-  end
-  m:why("It reads %s, which get the settings of the database that flotilla add creates.", text.list(names))
-  m.provided:extend(names)
-  for _, name in ipairs(names) do
-    if not (has_port and (name == "DB_HOST" or name == "DB_PORT")) then
-      m:set_env(name, re.has(name, is_host) and (has_port and "${DB_HOST}" or "db") or name:find("PORT$") and "${DB_PORT}"
-        or re.has(name, "PASS(?:WORD)?$") and "secret:db-password" or name:find("DIALECT$") and m.database or "app")
-    end
-  end
-end
-
 local function find_servers(m)
   if depends_on(m, [[nats-io/nats\.go|^nats$|nats-py|jnats]]) then
     m:add_step('%s has a NATS client: add its streams and subjects to "needs", as queue:STREAM or subject:SUBJECT', m.name)
   end
-  find_database(m)
-  if m.database and m.go then
-    connect_go_database(m)
-  end
-  if m.database and not m.python and not m.spring and not re.has(m.source, [[\bDATABASE_URL\b]]) then
-    connect_database_settings(m)
-  end
-  if depends_on(m, [[\b(?:io)?redis\b]]) and not m.own_servers:has("redis") then
-    add_user(m, "redis")
-    m:why("It has a Redis client.")
-  end
+  databases.connect(m)
   local client = depends_on(m, [[\b(?:mongo(?:db|ose)|pymongo|mongo-driver|amqp|amqplib|pika|kafka(?:js)?)\b]])
   if client and not m.own_servers:has("mongo") then
     m:add_step('%s depends on %s: add that server to flotilla.yaml as a service with "image", or name an existing server '
@@ -226,36 +154,18 @@ local function copy_kubernetes_switches(m)
   end
 end
 
--- Keys that only the application itself uses are generated.
-local function generate_keys(m)
-  local names = Set.new()
-  for name in re.each(m.source, [[(?:env\.|environ\.get\(["']|environ\[["']|[gG]etenv\(["'])(]] .. SIGNING_KEY .. [[)\b]]) do
-    names:add(name)
-  end
-  for name in re.each(m.named:lines(), "^(?:" .. SIGNING_KEY .. ")$") do
-    names:add(name:find("SECRET") and name or nil)
-  end
-  for _, name in ipairs(names) do
-    local secret = m.owner .. "/" .. text.name(name)
-    m.secrets:add(secret)
-    m:provide(name, "secret:" .. secret)
-    m:why("It reads %s, which gets a generated secret.", name)
-  end
-end
-
 -- The user stores the other required values.
 local function list_unknown_variables(m)
-  m.provided:add("PORT", "HOST", "HOME", "PATH", "NODE_ENV", "DATABASE_URL", "REDIS_URL")
+  m.provided:add("PORT", "HOST", "HOSTNAME", "HOME", "PATH", "NODE_ENV", "DATABASE_URL", "REDIS_URL"):extend(m.address_variables)
+  for name in pairs(m.image and m.image.env or {}) do
+    m.provided:add(name)
+  end
   for _, name in ipairs(m.required) do
     if not m.provided:has(name) and not re.has(name, "^(?:SPRING_DATA|EUREKA_|CONSUL_|ZOOKEEPER_)") then
-      local secret = m.project.id .. "/" .. text.name(name)
-      m:provide(name, "secret:" .. secret)
-      m:add_step("Set the required variable %s: flotilla secret set %s", name, secret)
+      keys.demand(m, name)
     end
   end
-  for name in re.each(m:read_all(".env{,.example,.sample,.template,.dist}"), [[^(?:export )?([A-Z][A-Z\d_]*) *=]]) do
-    m.mentioned:add(name)
-  end
+  m.mentioned:extend(data.keys(shell.read_variables(m:read(".env")))):extend(data.keys(m.example))
   local optional = m.mentioned:map(function(name) return not m.provided:has(name) and name or nil end)
   if #optional > 0 and not m.process then
     m:add_step('%s may need these variables under "env": %s', m.name, text.list(optional))
@@ -275,16 +185,14 @@ function needs.apply(project)
     find_registries(m, state)
     find_written_directories(m)
     find_servers(m)
-    if state.config_server and state.config_server ~= m.name and depends_on(m, "starter.config|config.client") then
+    if state.config_server and not m.declared and state.config_server ~= m.name and depends_on(m, "starter.config|config.client") then
       connect_config_server(m, state.config_server)
     end
-    if project:has_several_services() or #project.missing > 0 then
+    if (project:has_several_services() or #project.missing > 0) and not m.declared then
       connect_other_services(m)
     end
     copy_kubernetes_switches(m)
-    if m.kind ~= "django" then
-      generate_keys(m)
-    end
+    keys.generate_own_keys(m)
     list_unknown_variables(m)
   end, function(m) return m.is_service and not m.site end)
 end

@@ -122,6 +122,7 @@ local function describe_prisma(m)
   m.node.has_generated_code = true
   if not m.process and m:find("prisma/migrations") and not re.has(m.command, "prisma migrate") then
     m.release = m.release or "prisma migrate deploy"
+    m.migration = data.get(m.package, "dependencies", "prisma") and "npx prisma migrate deploy" or nil
   elseif not m.process and not re.has(m.command, "prisma ") then
     m:add_step('%s has no Prisma migrations, so no tables are created: run npx prisma migrate dev, and add "prisma '
       .. 'migrate deploy" as "release"', m.folder)

@@ -1,5 +1,6 @@
 -- Python: the application, its server, its variables and its packages. prepare.py finds the lock file.
 local data = require("data")
+local databases = require("databases")
 local django = require("django")
 local modules = require("modules")
 local re = require("re")
@@ -24,14 +25,15 @@ local function read_libraries(m)
   local poetry = data.get(m.pyproject, "tool", "poetry")
   local parts = {
     re.replace(m:read_all("{requirements{,[-_.]prod*}.txt,requirements/{base,common,prod*}.txt,setup.py,setup.cfg}"),
-      [[^[ \t]*#.*]], ""),
+      [[^[ \t]*#.*|^\[options\.extras_require]\n(?:[^[].*\n)*]], ""):gsub("extras_require%s*=%s*%b{}", ""),
     data.flatten(m.pyproject, "project", "dependencies"),
-    data.flatten(m.pyproject, "project", "optional-dependencies"),
-    data.flatten(poetry, "dependencies"),
     data.flatten(m:parse("Pipfile"), "packages"),
   }
+  for name, dependency in data.entries(poetry, "dependencies") do
+    parts[#parts + 1] = not data.get(dependency, "optional") and name .. "\n" .. data.flatten(dependency, "extras") or nil
+  end
   for name, group in data.entries(poetry, "group") do
-    parts[#parts + 1] = name ~= "dev" and name ~= "test" and data.flatten(group) or nil
+    parts[#parts + 1] = name ~= "dev" and name ~= "test" and not data.get(group, "optional") and data.flatten(group) or nil
   end
   return table.concat(parts):lower()
 end
@@ -258,8 +260,8 @@ local function describe_without_django(m)
     m.writable:add("instance")
   end
   local opens_sqlite = [[sqlite[a-z+]*:///[^:"']|sqlite3?\.connect\(|SqliteDatabase\(|sqlite://[a-z]|sqlite:///["'] *\+]]
-  if re.has(m.source, opens_sqlite) and not depends_on(m, DRIVERS) and not re.has(m.source, [=[["']DATABASE_UR[LI]["']]=]) then
-    m.needs_volume = true
+  if re.has(m.source, opens_sqlite) and not re.has(m.source, [=[["']DATABASE_UR[LI]["']]=]) and not depends_on(m, DRIVERS) then
+    m.needs_volume, m.python.temporary_file = true, re.match(m.source, [=[sqlite[a-z+]*:///(/(?:var/)?tmp/[\w./-]+)["']]=])
     m:why("It uses SQLite, whose files are kept in a volume.")
   end
 end
@@ -335,9 +337,6 @@ local function find_variables(m)
   m.named:add(re.has(m.command, [[\brq ?worker\b]]) and "RQ_REDIS_URL" or nil):extend(essential)
 end
 
-local URL_PARTS = { HOST = "host", HOSTNAME = "host", SERVER = "host", PORT = "port", USER = "user", USERNAME = "user",
-  PASSWORD = "password", PASS = "password", NAME = "name", DB = "name", DATABASE = "name" }
-
 -- Returns the variable, or the part of a URL, from which a variable with a usual name gets its value.
 local function origin_of(m, name, has_other_broker)
   local has_redis = depends_on(m, [[\bredis\b]])
@@ -352,7 +351,8 @@ local function origin_of(m, name, has_other_broker)
   elseif re.has(name, "^(?:SQLALCHEMY_DATABASE|DATABASE|DB|POSTGRES)_UR[LI]$") then
     return "DATABASE_URL"
   end
-  local part = URL_PARTS[re.match(name, "^(?:DJANGO_)?(?:POSTGRES_|POSTGRESQL_|PG|MYSQL_|DB_?|DATABASE_|SQL_)([A-Z]+)$")]
+  local suffix = re.match(name, "^(?:DJANGO_)?(?:POSTGRES_|POSTGRESQL_|PG|MYSQL_|DB_?|DATABASE_|SQL_)([A-Z]+)$")
+  local part = suffix and databases.part_of(suffix)
   return part and "DATABASE_URL." .. part
 end
 
@@ -380,7 +380,7 @@ end
 local function choose_driver(m)
   local is_async = re.has(m.source, "create_async_engine")
   if not depends_on(m, DRIVERS .. "|asyncmy") and not m.needs_volume and re.has(m.named:lines(), "DATABASE_UR[LI]") then
-    m.database = "postgres"
+    m.database, m.python.lacks_driver = "postgres", true
     return is_async and "postgresql+asyncpg" or "postgresql+psycopg2", is_async and "asyncpg" or "psycopg2-binary"
   elseif re.has(m.source, [=[["'](?:postgres(?:ql)?|mysql)://["']]=]) then
     return nil -- The project replaces the scheme itself.
@@ -415,6 +415,7 @@ local function describe_release(m)
   derive_variables(m)
   add_packages(m)
   local packages = m.python.packages
+  m.migration = m.release
   if #packages == 0 and not m:find("{requirements.txt,requirements/,pyproject.toml,Pipfile,setup.py}") then
     m.kind = "plain"
     return

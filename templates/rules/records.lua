@@ -69,10 +69,14 @@ local MODULE_FIELDS = {
   libraries = "", -- its dependencies in lower case, one in each line
   source = "",
   settings = "", -- of Spring or Django
-  dockerfile = NONE, -- its name, if the service uses it
+  example = data.new_map, -- the variables of .env.example
+  dockerfile = NONE, -- its path, if the service uses it
+  image = NONE, -- what that declares (dockerfile_reader.lua)
+  declared = NONE, -- its entry in the Compose file, and the keys that the entry translates to
 
   -- What it is
   language = NONE,
+  framework = NONE, -- of image_frameworks.lua
   kind = NONE, -- a key of KINDS in service_keys.lua. A module without one is not a service
   description = NONE,
   is_library = false,
@@ -99,6 +103,7 @@ local MODULE_FIELDS = {
   has_own_release = false, -- the release command is the project's own
   command = NONE,
   release = NONE,
+  migration = NONE, -- the release command in an image
   build = Set.new, -- the project's own build commands
   bundle = Set.new, -- the commands that assemble the release, which an image does not need
   helpers = Set.new, -- the names of the presets whose programs those commands use
@@ -128,6 +133,8 @@ local MODULE_FIELDS = {
 
   -- Its data
   data_dir = NONE, -- gets a volume
+  data_paths = Set.new, -- likewise, in its image
+  uses_sqlite = false,
   needs_volume = false, -- the helpers of Python move its files to a volume
   volumes = Set.new,
   database = NONE, -- the program of its server
@@ -139,6 +146,8 @@ local MODULE_FIELDS = {
   required = Set.new, -- it does not start without them
   mentioned = Set.new, -- it may need them
   provided = Set.new, -- they have a value
+  own_keys = Set.new, -- they get generated secrets
+  address_variables = Set.new, -- they get its public address
 
   -- Its neighbours, and the report
   registers = false, -- it adds itself to a registry
@@ -162,7 +171,7 @@ end
 
 -- The first rule that sets a variable decides its value.
 function Module:set_env(name, value, comment)
-  if self.env[name] == nil then
+  if value and self.env[name] == nil then
     data.put(self.env, name, value)
     self.env_comments[name] = comment
   end
@@ -170,7 +179,7 @@ end
 
 function Module:provide(name, value)
   self:set_env(name, value)
-  self.provided:add(name)
+  self.provided:add(value and name)
 end
 
 -- The modules of a group have the same "prepare", which flotilla deploy runs once.
@@ -205,6 +214,7 @@ end
 
 local PROJECT_FIELDS = {
   -- The command's input
+  root = "", -- the absolute path
   folder = "",
   host = NONE,
   entry = NONE,
@@ -225,6 +235,14 @@ local PROJECT_FIELDS = {
   servers = data.new_map, -- the keys of the services that have none of the project's code
   missing = Set.new, -- the names of the modules that cannot be deployed
   users = new_table, -- the services that need each database program
+
+  -- The Compose file
+  compose_file = NONE,
+  follows_compose = false, -- its services are the project's
+  compose_services = NONE, -- set otherwise, if it can be read
+  compose_report = NONE,
+  has_migration_job = false,
+  declared_databases = new_table, -- by the name that each would get
 
   -- The report
   notes = Set.new,

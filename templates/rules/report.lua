@@ -35,6 +35,7 @@ function report.format(project)
     remarks:add(("These modules start no server, and are built only for the services: %s."):format(text.list(project.libraries)))
   end
   remarks:extend(project.problems):extend(project.notes)
+  remarks:add(project.compose_report ~= "" and project.compose_report or nil)
   return format_findings(project) .. re.replace(remarks:lines(), [[^\. is not deployed]], "The top directory is not deployed")
 end
 
@@ -42,8 +43,11 @@ function report.list_steps(project)
   local steps = project.steps
   project:each_service(function(m)
     steps:extend(m.steps)
-    local path = not m.site and m:find(".env{,.local,.production}", "=")
-    steps:add(path and m.dir .. path .. ' is not uploaded: add its variables under "env", and store secrets with flotilla secret set' or nil)
+    local copy = #m.helpers > 0 and m:find((m.java and m.top or "") .. ".flotilla/{prepare.*,sqlite.sh}")
+    steps:add(copy and ("Remove %s, which the preset replaces"):format(text.normalize_path(m.dir .. text.dir(copy))) or nil)
+    local path = not m.site and m.kind ~= "image" and m:find(".env{,.local,.production}", "=")
+    steps:add(path and m.dir .. path
+      .. ' is not uploaded: add its variables under "env", and store secrets with flotilla secret set' or nil)
   end)
   for _, program in ipairs({ "postgres", "mysql", "mariadb", "redis" }) do
     local users = project.users[program]

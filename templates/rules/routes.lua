@@ -1,5 +1,6 @@
 -- Chooses the entry point, which gets the route, and the paths that stay private.
 local data = require("data")
+local keys = require("keys")
 local re = require("re")
 local records = require("records")
 local Set = require("set")
@@ -57,13 +58,27 @@ end
 
 -- The application's own address is often a variable, whose default suits only development.
 local function set_public_address(m)
-  for name, slash in re.each(m.source, [[\b((?:SITE|APP|PUBLIC|ROOT|EXTERNAL)_URL|SITE_ROOT)["']?[]), |?]+(?:or |default=)?]]
-    .. [=[["']http://(?:localhost|127\.0\.0\.1)(?::\d+)?(/?)["']]=]) do
-    if not m.provided:has(name) and m.project:public_host() then
+  local function set(name, slash)
+    if m.project:public_host() then
       m:set_env(name, "https://" .. m.project:public_host() .. slash)
       m:why("It reads %s, which gets its public address.", name)
-    elseif not m.provided:has(name) then
+    else
       m:add_step('Set %s under "env" to the public address of %s', name, m.name)
+    end
+  end
+
+  for name, slash in re.each(m.source, [[\b((?:SITE|APP|PUBLIC|ROOT|EXTERNAL)_URL|SITE_ROOT)["']?[]), |?]+(?:or |default=)?]]
+    .. [=[["']http://(?:localhost|127\.0\.0\.1)(?::\d+)?(/?)["']]=]) do
+    if not m.provided:has(name) then
+      set(name, slash)
+    end
+  end
+  for _, name in ipairs(m.address_variables) do
+    set(name, "")
+  end
+  if m.django and m.image then
+    for name in re.each(m.named:lines(), "^(?:DJANGO_)?ALLOWED_HOSTS$") do
+      m:set_env(name, m.project:public_host() or "*")
     end
   end
 end
@@ -191,6 +206,8 @@ function routes.apply(project, entry)
       m:why("It has no route, so only the other services can call it.")
     end
   end, function(m) return m.is_service and #m.routes == 0 and not m.is_worker end)
+  -- Behind a proxy or a front end, the other services are public too.
+  project:each(keys.warn_of_public_service, function(m) return m.is_service and not m.site and not m.is_worker end)
 end
 
 return routes

@@ -10,6 +10,7 @@ local function describe(m)
   local declared = data.text(data.list(cargo, "bin")[1], "name") or data.text(cargo, "package", "name")
   local binary = "target/release/" .. (re.match(declared, [[^\w[\w.-]*$]]) or text.name(m.folder))
   m.description, m.kind, m.command = "a Rust project", "plain", m.command or binary
+  m.libraries, m.source = data.flatten(cargo, "dependencies"):lower(), m:read_all("src/**/*.rs")
   m.build:add(m.cd .. "cargo build --release")
   m.include:add(binary)
   m.ignore:add("target/debug", "target/release/build", "target/release/deps")

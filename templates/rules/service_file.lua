@@ -7,18 +7,22 @@ local service_file = {}
 
 -- Returns the lines of a key of service_keys.lua. A key without a value has none. Its other fields choose a style.
 local function format_key(key)
-  local name, value = key[1], key[2]
+  local name, value = text.yaml(key[1]), key[2]
   local lines = {}
-  if key.raw or type(value) == "string" then
-    lines[1] = name .. ": " .. (key.raw or text.yaml(value))
+  if type(value) == "string" and value:find("^%w.*\n.") and not value:find("\n\n$") and not value:find("[^\n -~]") then
+    local body = value:gsub("\n$", "")
+    lines[1] = name .. (body == value and ": |-\n" or ": |\n") .. body:gsub("[^\n]+", "  %0")
+  elseif key.raw or value ~= nil and type(value) ~= "table" then
+    lines[1] = name .. ": " .. (key.raw or text.yaml(tostring(value)))
   elseif key.folded then
     lines = { name .. ": >-", "  " .. table.concat(key.folded, "\n  ") }
   elseif data.is_map(value) then
     for inner, item in data.entries(value) do
-      lines[#lines + 1] = key.comments and key.comments[inner] and "  # " .. key.comments[inner] or nil
-      lines[#lines + 1] = "  " .. inner .. ": " .. text.yaml(item)
+      lines[#lines + 1] = format_key({ inner, item, comment = key.comments and key.comments[inner] }):gsub("[^\n]+", "  %0"):match("(.+)\n")
     end
-    table.insert(lines, 1, #lines > 0 and name .. ":" or nil)
+    if #lines > 0 then
+      table.insert(lines, 1, name .. ":")
+    end
   elseif value and #value > 0 and key.is_block then
     lines[1] = name .. ":" .. (key.anchor and " &" .. key.anchor or "")
     for _, item in ipairs(value) do

@@ -74,6 +74,7 @@ function KINDS.python(m)
     "PYTHONPATH", python_path(m),
     "ASGI_APPLICATION", m.python.application or false,
     "SQLITE_DIRECTORY", m.needs_volume and ".flotilla/data",
+    "SQLITE_FILE", m.python.temporary_file or false,
   }))
 end
 
@@ -188,8 +189,34 @@ local function use_presets(m, keys)
   return { "preset", #presets == 1 and presets[1] or presets }
 end
 
+function KINDS.image(m)
+  return { env_key(m, {}) }
+end
+
+-- The keys of the Compose file come first, and take precedence. Lists of both are joined.
+local function merge_declared_keys(m, keys)
+  local declared, merged = m.declared.keys, {}
+  declared.volumes = not m.image and declared.volumes or nil
+  if #m.routes > 0 then -- With requests through the gateway, a canary can be judged, and the service is no worker.
+    local rollout, health = declared.rollout or {}, declared.health or {}
+    rollout.steps, rollout.watch, health.worker_after = nil, nil, nil
+  end
+  for _, key in ipairs(keys) do
+    local given = declared[key[1]]
+    if given and getmetatable(key[2]) == Set then
+      declared[key[1]] = Set.new():extend(data.texts(given)):extend(key[2])
+    elseif not given and not (key[1] == "protocol" and not m.protocol or key[1] == "listen") then
+      merged[#merged + 1] = key
+    end
+  end
+  for i, name in ipairs(data.keys(declared)) do
+    table.insert(merged, i, { name, declared[name] })
+  end
+  return merged
+end
+
 function service_keys.list(m)
-  m.upload = m.upload:gsub("^%./(.)", "%1"):gsub("^%./$", ".")
+  m.upload = m.upload and m.upload:gsub("^%./(.)", "%1"):gsub("^%./$", ".")
   local keys = {
     prepare_key(m),
     { "release", m.release },
@@ -199,7 +226,7 @@ function service_keys.list(m)
   with(keys, { "volumes", m.volumes, comment = "The service's data. A volume ties the service to one node." },
     { "writable", m.writable }, { "generate_secrets", m.secrets }, { "needs", m.needs }, { "after", m.after }, network_keys(m))
   table.insert(keys, 1, use_presets(m, keys))
-  return keys
+  return m.declared and merge_declared_keys(m, keys) or keys
 end
 
 return service_keys

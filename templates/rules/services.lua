@@ -124,7 +124,29 @@ local function include_usual_outputs(m)
   end
 end
 
+-- The services keep the names of the Compose file, by which they call each other.
+local function select_declared_services(project)
+  project:each(function(m)
+    if m.declared.problem then
+      project.problems:add(("%s is not deployed: %s"):format(m.name, m.declared.problem))
+    elseif #project.modules == 1 and not next(project.servers) and not project.entry then
+      m.is_service, m.name, m.owner = true, project.id, project.id
+    else
+      m.is_service = true
+    end
+    project.names:add(m.is_service and m.name or nil)
+  end)
+  if #project.names == 0 then
+    records.stop("%s\n%s", project.problems:lines(), project.compose_report or "")
+  end
+end
+
 function services.apply(project)
+  if project.follows_compose then
+    dockerfile.apply(project)
+    select_declared_services(project)
+    return
+  end
   local programs = find_candidates(project)
   front_ends.apply(project)
   dockerfile.apply(project)

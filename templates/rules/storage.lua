@@ -1,4 +1,5 @@
 -- Data in any language: SQLite files, and directories that need a volume.
+local data = require("data")
 local re = require("re")
 local Set = require("set")
 local text = require("text")
@@ -77,16 +78,86 @@ local function find_node_data_dir(m)
   return dir and not m:find(dir .. "/*") and dir or nil
 end
 
--- The commands of one module share its volume.
+-- The commands of one module share its volumes.
+local function volume_name(m, suffix)
+  return text.name((m.is_top and m.project.id or text.name(m.path)):sub(1, 62 - #suffix) .. "-" .. suffix)
+end
+
+local function is_on_volume(m, path)
+  for _, entry in ipairs(m.volumes) do
+    local target = entry:match(":([^:]*)") or entry
+    if text.starts_with(path .. "/", target:gsub("/$", "") .. "/") then
+      return true
+    end
+  end
+  return false
+end
+
+-- Returns the directories of the SQLite files that the image's command and the variables name by absolute paths.
+local function find_declared_sqlite_directories(m)
+  local settings, dirs = { m.image.entrypoint, m.image.command, data.flatten(m.env) }, Set.new()
+  for name, value in pairs(m.image.env) do
+    settings[#settings + 1] = not m.env[name] and value or nil
+  end
+  table.sort(settings)
+  for dir in re.each(table.concat(settings, "\n"), [[(?:^|[ =]|sqlite3?:///|file:)((?:/[\w.-]+)+)/[\w.-]+]] .. SQLITE_END .. [[\b]]) do
+    dirs:add(dir ~= m.image.workdir and dir or nil)
+  end
+  return dirs
+end
+
+-- A volume would hide the code in a directory, from the second release on.
+local function add_sqlite_directories(m)
+  for _, path in ipairs(m.image.workdir and find_sqlite_paths(m) or {}) do
+    local dir = text.dir(text.normalize_path(path))
+    if dir ~= "" and not dir:find("^%.%./") and not m:find(dir .. "**/*.{go,py,js,mjs,cjs,ts,java,kt,rb,php,cs,sql}") then
+      m.data_paths:add(m.image.workdir .. "/" .. dir:sub(1, -2))
+    end
+  end
+end
+
+-- An anonymous volume would end with its instance, so each path that the image declares gets a named one.
+local function add_image_volumes(m)
+  local has_sqlite = m.uses_sqlite or not m.database and not m.needs:has("db") and uses_sqlite(m)
+  local paths = Set.new()
+  for _, entry in ipairs(data.texts(m.declared and m.declared.keys, "volumes")) do
+    paths:add(not entry:find(":") and entry or nil)
+    m.volumes:add(entry:find(":") and entry or nil)
+  end
+  m.data_paths:extend(m.database and {} or find_declared_sqlite_directories(m))
+  if has_sqlite and #m.volumes + #m.image.volumes + #m.data_paths == 0 then
+    add_sqlite_directories(m)
+  end
+  m.data_paths:add(m.data_dir and m.image.workdir and m.image.workdir .. "/" .. m.data_dir)
+  for _, path in ipairs(paths:extend(m.image.volumes):extend(m.data_paths)) do
+    if not re.has(path, [[^/[\w./-]+$]]) then
+      m:add_step('The VOLUME "%s" of %s is not a known path: add it under "volumes"', path, m.name)
+    elseif not is_on_volume(m, path) and not re.has(path, "^(?:/var)?/(?:tmp|run)/?$|/(?:node_modules|cache|logs?)/?$") then
+      local name = volume_name(m, #m.volumes == 0 and "data" or path:gsub("/$", ""):match("[^/]*$"):sub(1, 20))
+      name = re.has(m.volumes:lines(), "^" .. name .. ":") and volume_name(m, "data-" .. #m.volumes + 1) or name
+      m.volumes:add(name .. ":" .. path:gsub("/$", ""))
+      m:why("It keeps its data in %s, which is the volume %s.", path, name)
+    end
+  end
+  if #m.volumes == 0 and (has_sqlite or m.data_dir) then
+    m:add_step('%s keeps its data in %s, which is lost with each container: add a volume for it under "volumes"', m.name,
+      m.data_dir or "SQLite")
+  end
+  if #m.volumes == 0 and m.django and m.django.has_media then
+    m:add_step('Uploaded files are lost with each container of %s: add a volume for MEDIA_ROOT under "volumes"', m.name)
+  elseif #m.volumes == 0 and not has_sqlite and not m.framework and not m.declared
+    and (m.language == "other" or not m.language and m.image.workdir) then
+    m:add_step('%s declares no volume, so the files that it writes are lost with each container: if it keeps data, add '
+      .. 'one under "volumes"', m.name)
+  end
+end
+
 local function add_volume(m)
-  local volume = (m.is_top and m.project.id or text.name(m.path)):sub(1, 58) .. "-data"
+  local volume = volume_name(m, "data")
   -- sitecustomize.py moves the SQLite files of Python's frameworks, whose paths are often computed.
   local has_sqlite = m.kind ~= "python" and m.kind ~= "django" and not m.data_dir and uses_sqlite(m)
-  local paths = has_sqlite and m.command and not m.dockerfile and m.kind ~= "next" and find_sqlite_paths(m) or {}
-  if m.data_dir and m.dockerfile then
-    m:add_step('%s keeps its data in %s, which is lost with each container: add a volume for that directory under '
-      .. '"volumes"', m.name, m.data_dir)
-  elseif m.data_dir then
+  local paths = has_sqlite and m.command and m.kind ~= "next" and find_sqlite_paths(m) or {}
+  if m.data_dir then
     keep_directory(m, m.data_dir, volume)
   elseif #paths > 0 then
     link_sqlite_files(m, paths, volume)
@@ -111,7 +182,8 @@ local function warn_of_other_data(m)
 end
 
 function storage.apply(project)
-  project:each(add_volume, function(m) return m.is_service and not m.site end)
+  project:each(add_image_volumes, function(m) return m.is_service and m.image end)
+  project:each(add_volume, function(m) return m.is_service and not m.site and not m.image and m.kind ~= "image" end)
   project:each(warn_of_other_data, function(m)
     return m.is_service and not m.site and not m.process and #m.volumes == 0 and m.kind ~= "django"
   end)

@@ -51,8 +51,9 @@ function text.yaml(value)
   local is_plain = value:find("^[%w./_$=()][%w ./_$=:*&()-]*$") and not value:find("[: ]$") and not value:find(": ")
   if is_plain and value:lower() ~= "null" then
     return value
-  elseif value:find("%c") then
-    return '"' .. value:gsub('[%c"\\]', function(c) return ("\\x%02x"):format(c:byte()) end) .. '"'
+  elseif value:find("%c") or value:find("\u{85}") or value:find("\xe2\x80[\xa8\xa9]") then
+    local escaped = value:gsub('[%c"\\]', function(c) return ("\\x%02x"):format(c:byte()) end)
+    return '"' .. escaped:gsub("\u{85}", "\\N"):gsub("\u{2028}", "\\L"):gsub("\u{2029}", "\\P") .. '"'
   end
   return "'" .. value:gsub("'", "''") .. "'"
 end

@@ -11,12 +11,14 @@ import tempfile
 from typing import Any
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / "lib"))
+from presets import write_helpers  # noqa: E402
 from rig import check, run_cases  # noqa: E402
 
 PROGRAM = pathlib.Path(sys.argv[1]).resolve()
 BINARY = ".flotilla/build/server-$(uname -m)"
 PREPARE = "go run .flotilla/prepare.go "
 MODULE = {"go.mod": "module example.com/shop\n"}
+SPRING_POM = "<project><parent><groupId>org.springframework.boot</groupId></parent></project>"
 LISTEN = 'http.ListenAndServe(":8080", nil)'
 
 
@@ -56,6 +58,7 @@ def init_in(directory: pathlib.Path, *flags: str) -> tuple[Any, str]:
     builders = write({"podman": ""})
     (builders / "podman").chmod(0o755)
     report = run(directory, str(PROGRAM), "init", *flags, PATH=str(builders))
+    write_helpers(directory)
     with socket.socket() as unused:
         unused.bind(("127.0.0.1", 0))
         return json.loads(run(directory, str(PROGRAM), "deploy", "--check", "--json", FLOTILLA_ADDR=f"127.0.0.1:{unused.getsockname()[1]}")), report
@@ -165,7 +168,8 @@ def a_fixed_host_gets_its_server_from_the_compose_file() -> None:
     check(set(services) == {"db", "shop"} and services["db"]["env"]["POSTGRES_PASSWORD"] == "a" and services["shop"]["after"] == ["db"], services)
     check("flotilla add" not in report and "replace it with a secret" in report and routes(services) == {"shop": ["/*"]}, report)
     files = {**MODULE, "main.go": program('open("postgres://postgres:a@db/postgres")')}
-    check("flotilla import compose" in init({**files, "compose.yaml": compose.replace("\n      - POSTGRES_PASSWORD=a", " *shared")})[1], "an alias is lost")
+    aliased = "x-shared: &shared {POSTGRES_PASSWORD: a}\n" + compose.replace("\n      - POSTGRES_PASSWORD=a", " *shared")
+    check(init({**files, "compose.yaml": aliased})[0]["services"]["db"]["env"]["POSTGRES_PASSWORD"] == "a", "an alias is lost")
     check("compose.yaml: it is indented with tabs" in init({**files, "compose.yaml": compose.replace("    ", "\t")})[1], "tabs get no warning")
 
 
@@ -181,7 +185,7 @@ def a_service_in_another_language_is_connected_or_reported() -> None:
 
 def a_single_application_keeps_its_kind_and_the_name_of_its_directory() -> None:
     site = {"index.html": ""}
-    for files, expected in (({"pom.xml": "<a>org.springframework.boot</a>", "src/main/resources/application.properties": "spring.application.name=demo"}, "app.jar"),
+    for files, expected in (({"pom.xml": SPRING_POM, "src/main/resources/application.properties": "spring.application.name=demo"}, "app.jar"),
                             ({"backend/requirements.txt": "", "backend/main.py": "def build():\n    return FastAPI()\napp = build()"}, "uvicorn"),
                             ({**commands("a"), "Procfile": "web: sh run.sh", "run.sh": ""}, "sh run.sh"),
                             ({**commands("a", "b"), "Dockerfile": "EXPOSE 81"}, '"port": 81'),
@@ -201,7 +205,7 @@ def internal_services_and_paths_get_no_route() -> None:
         check(list(routes(init(commands(*names))[0]["services"])) == [entry], names)
     file = init({"package.json": '{"dependencies": {"express-prom-bundle": "1"}}', "index.js": ""})[0]
     check(file["private_paths"] == ["/metrics"], file)
-    file = init({"pom.xml": "<a>org.springframework.boot</a>", "Procfile": "web: sh run.sh",
+    file = init({"pom.xml": SPRING_POM, "Procfile": "web: sh run.sh",
                  "src/main/resources/application.properties": "server.servlet.context-path=/a\nspring.h2.console.enabled=true"})[0]
     check({"/a/actuator", "/a/h2-console"} <= set(file["private_paths"]), file)
 
@@ -230,7 +234,7 @@ def the_port_is_the_one_that_the_final_image_serves() -> None:
 
 def a_line_separator_in_a_command_adds_no_key() -> None:
     for separator in "\x85\u2028\u2029":
-        file = init({"pom.xml": "<a>org.springframework.boot</a>", "Procfile": f"web: java -jar target/a.jar a{separator}exclusive: true"})[0]
+        file = init({"pom.xml": SPRING_POM, "Procfile": f"web: java -jar target/a.jar a{separator}exclusive: true"})[0]
         check(not file["exclusive"] and file["run"].endswith("exclusive: true"), file)
 
 

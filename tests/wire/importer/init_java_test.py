@@ -12,6 +12,7 @@ import zipfile
 from typing import Any
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / "lib"))
+from presets import write_helpers  # noqa: E402
 from rig import check, run_cases  # noqa: E402
 
 PROGRAM = pathlib.Path(sys.argv[1]).resolve()
@@ -47,6 +48,7 @@ def init(files: dict[str, str], code: int = 0) -> tuple[pathlib.Path, str]:
     write(directory, files)
     done = subprocess.run([PROGRAM, "init"], cwd=directory, capture_output=True, text=True, timeout=60)
     check(done.returncode == code, f"{list(files)}: {done.stdout}{done.stderr}")
+    write_helpers(directory)
     return directory, done.stdout + done.stderr
 
 

@@ -17,6 +17,7 @@ import threading
 from typing import Any
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / "lib"))
+from presets import write_helpers  # noqa: E402
 from rig import check, run_cases  # noqa: E402
 
 PROGRAM = pathlib.Path(sys.argv[1]).resolve()
@@ -54,7 +55,9 @@ def init(files: dict[str, str], code: int = 0) -> tuple[pathlib.Path, str]:
     """Returns the project's directory, and the output of flotilla init, which finds no package manager."""
     directory = pathlib.Path(tempfile.mkdtemp(dir=HOME)) / "shop"
     write(directory, files)
-    return directory, shell(directory, f"'{PROGRAM}' init 2>&1", code, PATH=HOME).stdout
+    report = shell(directory, f"'{PROGRAM}' init 2>&1", code, PATH=HOME).stdout
+    write_helpers(directory)
+    return directory, report
 
 
 def effective(directory: pathlib.Path) -> Any:

@@ -11,6 +11,7 @@ import sys
 import tempfile
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / "lib"))
+from presets import write_helpers  # noqa: E402
 from rig import check, run_cases  # noqa: E402
 
 PROGRAM = pathlib.Path(sys.argv[1]).resolve()
@@ -40,6 +41,7 @@ class Project:
             (self.root / name).parent.mkdir(parents=True, exist_ok=True)
             (self.root / name).write_bytes(content.encode() if isinstance(content, str) else content)
         self.report = self.run(PROGRAM, "init", "--no-dockerfile")
+        write_helpers(self.root)
         with socket.socket() as closed:
             closed.bind(("127.0.0.1", 0))
             file = json.loads(self.run(PROGRAM, "deploy", "--check", "--json", "--addr", f"127.0.0.1:{closed.getsockname()[1]}"))
@@ -189,7 +191,7 @@ def a_server_gets_the_site_that_it_serves_from_outside_its_directory() -> None:
                        "package.json": '{"scripts": {"build": "react-scripts build"}}', "public/index.html": ""})
     web = project.web
     check(list(project.services) == ["shop"] and web["dir"] == "." and web["run"].startswith("cd shop && "), project.services)
-    check(set(web["include"]) == {"shop/.flotilla", "build"} and web["volumes"] == ["shop-data:shop/.flotilla/data"], web)
+    check(set(web["include"]) >= {"shop/.flotilla", "build"} and web["volumes"] == ["shop-data:shop/.flotilla/data"], web)
 
 
 if __name__ == "__main__":

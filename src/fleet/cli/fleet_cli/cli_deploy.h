@@ -28,8 +28,8 @@ struct deploy_service_definition {
     const struct doc *generated_secrets; /* see struct doc_service */
     const struct doc *migrations;        /* likewise */
     const struct preset_use *presets;
-    struct bytes database;               /* likewise */
-    bool is_database;                    /* has `provides` */
+    struct bytes database;          /* likewise */
+    bool is_database;               /* has `provides` */
     const bool *after;              /* by index in the file: this service waits for that service */
     bool is_plain;                  /* the file's own text describes the service to a node */
     bool drops_scheme;              /* `route` has a URL scheme, which is ignored */

@@ -14,8 +14,8 @@
 #include "manifest/manifest_project.h"
 #include "manifest/manifest_show.h"
 #include "upload/upload.h"
-#include "upload/upload_permissions.h"
 #include "upload/upload_helpers.h"
+#include "upload/upload_permissions.h"
 #include "upload/upload_prepare.h"
 #include "url_check/url_check.h"
 

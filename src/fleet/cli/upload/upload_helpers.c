@@ -21,7 +21,8 @@ enum {
 
 static const char *path_of(const char *dir, const char *name, char dest[HELPER_PATH_MAX])
 {
-    (void)snprintf(dest, HELPER_PATH_MAX, "%s/.flotilla%s%s", dir, name[0] != '\0' ? "/" : "", name);
+    (void)snprintf(dest, HELPER_PATH_MAX, "%s/.flotilla%s%s", dir, name[0] != '\0' ? "/" : "",
+                   name);
     return dest;
 }
 

@@ -215,8 +215,8 @@ static enum err read_one_service(const struct service_list *services, struct doc
     }
     TRY(extract_string_list(map, "migrations", &service->migrations, note));
     TRY(extract_string_list(map, "after", &after, note));
-    service->is_plain =
-        services == NULL && presets == NULL && map->count == keys && !map->is_expanded && !doc_edition_is_second(map);
+    service->is_plain = services == NULL && presets == NULL && map->count == keys &&
+                        !map->is_expanded && !doc_edition_is_second(map);
     if (after != NULL && services == NULL) {
         return doc_reject_key(after, note,
                               "\"after\" orders the services of one file: list them all under "

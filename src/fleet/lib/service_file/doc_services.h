@@ -1,7 +1,8 @@
 /* Parses the file that `flotilla deploy` reads: one service, or several under the key `services`.
  *
  * The keys `services`, `environments`, `database`, `after`, `env_file`, `generate_secrets`,
- * `migrations` and `preset` exist only in this file. The CLI resolves them, and nodes never see them. */
+ * `migrations` and `preset` exist only in this file. The CLI resolves them, and nodes never see
+ * them. */
 #ifndef SERVICE_FILE_DOC_SERVICES_H
 #define SERVICE_FILE_DOC_SERVICES_H
 
@@ -22,7 +23,7 @@ struct doc_service {
     const struct doc *generated_secrets; /* likewise for `generate_secrets` */
     const struct doc *migrations;        /* likewise for `migrations` */
     const struct preset_use *presets;
-    const struct doc *provides;          /* the value of that key, or NULL */
+    const struct doc *provides; /* the value of that key, or NULL */
     /* the entry of `services` whose key `database` has produced this service; otherwise empty */
     struct bytes database;
     /* the file has no anchors, and none of the keys that only the CLI knows */

@@ -347,6 +347,9 @@ static enum err write_service_file_and_report(struct compose_project *project)
                            compose_retain(project, json_pack("{sO}", service->name, service->out)));
         result->rejected += service->is_rejected;
         result->imported += !is_left_out;
+        if (!is_left_out) {
+            (void)json_object_set(result->services, service->name, service->out);
+        }
     }
     struct writer report = writer_of(&result->report);
     compose_write_report(project, &report);
@@ -441,7 +444,7 @@ enum err compose_translate(struct bytes config, const char *dir, const char *hom
 {
     struct compose_project project = {
         .dir = dir, .home = home, .choices = choices, .result = result};
-    *result = (struct compose_result){.files = json_object()};
+    *result = (struct compose_result){.files = json_object(), .services = json_object()};
     buf_init(&result->file, COMPOSE_BYTES_MAX);
     buf_init(&result->report, COMPOSE_BYTES_MAX);
     TRY(unescape_and_parse_config(config, &project.in, note));
@@ -458,4 +461,5 @@ void compose_result_done(struct compose_result *result)
     buf_done(&result->file);
     buf_done(&result->report);
     json_decref(result->files);
+    json_decref(result->services);
 }

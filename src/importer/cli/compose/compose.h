@@ -28,9 +28,10 @@ struct compose_choices {
 struct compose_result {
     struct buf file;   /* the service file, in YAML */
     struct buf report; /* lines of text without control characters */
-    json_t *files;   /* maps the paths of additional files in COMPOSE_FILES_DIR to their content */
-    size_t imported; /* number of services that `file` deploys */
-    size_t rejected; /* number of services that `file` has only as comments */
+    json_t *files;    /* maps the paths of additional files in COMPOSE_FILES_DIR to their content */
+    json_t *services; /* maps the name of each service that `file` deploys to its keys */
+    size_t imported;  /* number of services that `file` deploys */
+    size_t rejected;  /* number of services that `file` has only as comments */
     bool has_passwords;
 };
 

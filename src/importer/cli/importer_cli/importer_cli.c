@@ -25,10 +25,10 @@ static const struct flag FLAGS_MODERNIZE[] = {
 
 static const struct cli_command COMMANDS[] = {
     {"init", "[DIR]", "Create a service file for the project in a directory",
-     "Writes flotilla.yaml in DIR (default: the current directory), and production settings in\n"
-     "DIR/.flotilla. Changes no existing file except .dockerignore, and needs no cluster.\n"
-     "Finds the services of a Java, Node.js, Python or Go repository, and prints what it found and\n"
-     "why. Other languages need a Dockerfile. Only the entry point gets a route.\n",
+     "Writes flotilla.yaml in DIR (default: the current directory). Changes no existing file except\n"
+     ".dockerignore, and needs no cluster. Takes the services from a production Compose file, a\n"
+     "Dockerfile or a Procfile, or finds those of a Java, Node.js, Python or Go repository, and prints\n"
+     "what it found and why. Other languages need a Dockerfile. Only the entry point gets a route.\n",
      "  flotilla init --host shop.example.com\n"
      "  flotilla init shop\n",
      FLAGS_OF(FLAGS_INIT), .run = project_init_run},

@@ -298,11 +298,37 @@ static void print_summary(const struct addition *a)
     (void)printf("\nNext step: flotilla deploy\n");
 }
 
+/* `flotilla init` writes a database that the Compose file declares, and a script may add it
+ * again. */
+static bool has_same_database(const struct addition *a)
+{
+    const struct doc_services *file = &a->file.before;
+    const size_t index = find_service_index(file, bytes_of_str(a->kind->name));
+    const size_t len = strlen(a->kind->program);
+    if (index == file->count || file->at[index].database.len == 0 || a->options.is_replicated ||
+        a->options.version != NULL) {
+        return false;
+    }
+    bool is_needed = true;
+    for (size_t i = 0; i < file->count; i++) {
+        is_needed = is_needed &&
+                    (!a->is_user[i] || a->options.services == NULL || file->at[i].after[index]);
+    }
+    const struct bytes image = file->at[index].manifest.image;
+    return is_needed && bytes_has_prefix(image, bytes_of_str(a->kind->program)) &&
+           bytes_find(image, ':') == len;
+}
+
 static int add_database(struct addition *a, const char *name)
 {
     struct err_note note = {{0}};
     CLIENT_TRY(project_edit_read(a->project.client, &a->file));
     CLIENT_TRY(choose_users(a));
+    if (name == NULL && has_same_database(a)) {
+        (void)printf("%s already has the database \"%s\", and was not changed.\n", a->options.file,
+                     a->kind->name);
+        return CLIENT_OK;
+    }
     CLIENT_TRY(choose_name(a, name));
     CLIENT_TRY(expand_entries(a));
     const enum err err = edit_text(a, &note);

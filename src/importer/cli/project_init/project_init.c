@@ -284,7 +284,8 @@ static int init_project(const struct cli_call *call, struct detected_project *p,
     if (project_has_file(p, SERVICE_FILE)) {
         return report_creation_failure(p, shown, EEXIST);
     }
-    project_set(p, "folder", "%s", realpath(p->dir, path) != NULL ? basename(path) : "");
+    project_set(p, "root", "%s", realpath(p->dir, path) != NULL ? path : "");
+    project_set(p, "folder", "%s", basename(client_text(p->values, "root")));
     project_set(p, "service_file", "%s", shown);
     json_t *input = p->values;
     (void)json_object_set_new(input, "no_dockerfile", json_boolean(options->no_dockerfile));

@@ -1,4 +1,6 @@
 /* Sets up Lua for the rules of `flotilla init`, and runs them. See project_rules.h. */
+#include "project_init/project_rules.h"
+
 #include "project_init/project_rules_priv.h"
 
 #include <lualib.h>

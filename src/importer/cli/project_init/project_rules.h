@@ -19,7 +19,8 @@ extern const struct project_rule_file PROJECT_RULE_FILES[];
 extern const size_t PROJECT_RULE_FILE_COUNT;
 
 /* Returns an interpreter, which the caller ends with lua_close. Its `require` finds only the rules,
- * and the module "host", which reads the files of `p`. It can neither write a file, nor start a
+ * and the module "host", which reads the files of `p`; NULL suits code that reads none.
+ * It can neither write a file, nor start a
  * program, nor load other code. */
 struct lua_State *project_rules_open(struct detected_project *p);
 /* Calls init.lua with the members of `input`, and returns its result as a new object. A fault in a

@@ -1,5 +1,7 @@
 /* Implements the module "host", through which the rules read a project. templates/README.md lists
  * its functions. This file knows no language and no framework. */
+#include "bytes/buf_local.h"
+#include "compose/compose.h"
 #include "image/image.h"
 #include "json_in/json_in.h"
 #include "project_init/project_init_priv.h"
@@ -10,6 +12,7 @@
 #include <limits.h>
 #include <regex.h>
 #include <stdio.h>
+#include <stdlib.h>
 
 #define REGEX_TYPE "regex"
 
@@ -89,7 +92,7 @@ static int host_has_program(lua_State *lua)
     return 1;
 }
 
-/* ---- parsers, which return a tree, or nil and a message --------------------------------------- */
+/* ---- parsers, which return a tree, or nil and a message -------------------------------------- */
 
 static int push_fault(lua_State *lua, enum err err, const struct err_note *note)
 {
@@ -153,6 +156,45 @@ static int host_preset(lua_State *lua)
     return 1;
 }
 
+/* ---- Compose --------------------------------------------------------------------------------- */
+
+/* Writes the model as `docker compose config` does, which doubles each $. */
+static enum err write_compose_config(const json_t *model, struct buf *to)
+{
+    BUF_LOCAL(plain, COMPOSE_BYTES_MAX);
+    TRY(json_in_write(model, &plain));
+    for (size_t i = 0; i < plain.len; i++) {
+        TRY(buf_append(to,
+                       plain.data[i] == '$' ? BYTES_LITERAL("$$") : bytes_of(plain.data + i, 1)));
+    }
+    return ERR_OK;
+}
+
+/* The arguments are the model and the project's directory. Returns a mapping with "services" and
+ * "report", or nil and a message. */
+static int host_translate_compose(lua_State *lua)
+{
+    const char *dir = luaL_checkstring(lua, 2);
+    const char *home = getenv("HOME");
+    struct compose_result result = {0};
+    struct err_note note = {{0}};
+    BUF_LOCAL(config, COMPOSE_BYTES_MAX);
+    lua_pushvalue(lua, 1);
+    json_t *model = project_rules_to_json(lua);
+    enum err err = write_compose_config(model, &config);
+    json_decref(model);
+    if (err == ERR_OK) {
+        err = compose_translate(buf_bytes(&config), dir, home != NULL ? home : "/",
+                                (struct compose_choices){0}, &result, &note);
+    }
+    json_t *json = err == ERR_OK
+                       ? json_pack("{sOso}", "services", result.services, "report",
+                                   json_sprintf("%.*s", BYTES_PRINT(buf_bytes(&result.report))))
+                       : NULL;
+    compose_result_done(&result);
+    return push_parsed_json(lua, err, json, &note);
+}
+
 /* ---- regular expressions --------------------------------------------------------------------- */
 
 static int free_regex(lua_State *lua)
@@ -191,8 +233,8 @@ static int host_search(lua_State *lua)
     lua_newtable(lua);
     for (size_t i = 1; i < count; i++) {
         const size_t offset = groups[i].rm_so > 0 ? (size_t)groups[i].rm_so : 0;
-        (void)push_text(lua, bytes_of(text.data + offset,
-                                      (size_t)(groups[i].rm_eo - groups[i].rm_so)));
+        (void)push_text(lua,
+                        bytes_of(text.data + offset, (size_t)(groups[i].rm_eo - groups[i].rm_so)));
         lua_rawseti(lua, -2, (lua_Integer)i);
     }
     return 3;
@@ -203,7 +245,7 @@ void project_rules_push_host(lua_State *lua, struct detected_project *p)
     /* clang-format off */
     static const luaL_Reg FUNCTIONS[] = {
         {"list", host_list}, {"read", host_read}, {"read_lines", host_read_lines}, {"warn", host_warn},
-        {"has_program", host_has_program}, {"preset", host_preset},
+        {"has_program", host_has_program}, {"preset", host_preset}, {"translate_compose", host_translate_compose},
         {"parse_json", host_parse_json}, {"parse_xml", host_parse_xml}, {"parse_yaml", host_parse_yaml},
         {"compile", host_compile}, {"search", host_search}, {NULL, NULL}};
 

@@ -55,6 +55,8 @@ void project_rules_push_json(lua_State *lua, json_t *json)
         }
     } else if (json_is_string(json)) {
         (void)lua_pushstring(lua, json_string_value(json));
+    } else if (json_is_integer(json)) {
+        lua_pushinteger(lua, json_integer_value(json));
     } else if (json_is_number(json)) {
         lua_pushnumber(lua, json_number_value(json));
     } else {

@@ -1,9 +1,9 @@
 /* Runs the cases of project_rules.lua, and checks that every rule loads and has valid patterns. */
 #include "test.h"
 
-#include "project_init/project_init_priv.h"
-#include "project_init/project_rules_priv.h"
+#include "project_init/project_rules.h"
 
+#include <lauxlib.h>
 #include <limits.h>
 #include <stdio.h>
 
@@ -21,8 +21,7 @@ static void push_sources(lua_State *lua)
 static void the_cases_in_lua_pass(void **state)
 {
     char path[PATH_MAX];
-    struct detected_project project = {.dir = "/nonexistent"};
-    lua_State *lua = project_rules_open(&project);
+    lua_State *lua = project_rules_open(NULL);
     (void)state;
     (void)snprintf(path, sizeof(path), "%.*sproject_rules.lua",
                    (int)(strrchr(__FILE__, '/') + 1 - __FILE__), __FILE__);

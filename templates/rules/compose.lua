@@ -1,0 +1,465 @@
+-- Takes the services from a production Compose file. Of a file for development, only the databases count.
+local compose_databases = require("compose_databases")
+local data = require("data")
+local databases = require("databases")
+local host = require("host")
+local keys = require("keys")
+local re = require("re")
+local reader = require("compose_reader")
+local Set = require("set")
+local text = require("text")
+
+local compose = {}
+
+local BASE = "{compose,docker-compose}.{yaml,yml}"
+local PRODUCTION = "{compose,docker-compose}{.,-}{prod,production}.{yaml,yml}"
+local DEVELOPMENT_TOOLS = "adminer|phpmyadmin|pgadmin4?|pgweb|mailhog|mailpit|maildev|mailcatcher|"
+  .. "redis-commander|redisinsight|mongo-express"
+-- As a permanent worker, such a service would run against the production database.
+local DEVELOPMENT_TASKS = "(?:^|[-_])(?:tests?|specs?|e2e|cypress|playwright|seed(?:s|er)?|fixtures|lint|shell|console|dev)(?:$|[-_])"
+local BUILT_IN = "traefik|certbot|watchtower|nginx-proxy|acme-companion"
+local SERVERS = "postgres(?:ql)?|postgis|mysql|mariadb|redis|valkey|mongo(?:db)?|memcached|rabbitmq|kafka|minio|keycloak|"
+  .. "elasticsearch|opensearch|grafana|prometheus"
+local PROXIES = "nginx|nginx-unprivileged|openresty|caddy|httpd|haproxy|envoy|kong|oauth2-proxy|varnish"
+local SERVER_OF = { DATABASE_URL = "db", REDIS_URL = "redis" }
+
+local function image_name(service)
+  return (data.text(service, "image") or ""):match("([^/]*)$"):match("^[^:@]*")
+end
+
+local function is_image(service, names)
+  return re.has(image_name(service), "^(?:" .. names .. ")$")
+end
+
+-- Returns the path below the project with a final slash, "" for its top, or nil for a path outside of it.
+local function relative_dir(project, path)
+  return path and text.starts_with(path .. "/", project.root .. "/") and (path .. "/"):sub(#project.root + 2) or nil
+end
+
+-- A service that runs the published image of this repository is built from it instead, so that changes are deployed.
+local function build_own_images(top, model)
+  local dockerfile, built = top:find("{,docker/,Docker/}{Containerfile,Dockerfile}"), {}
+  local folder, own_images = top.project.id:gsub("%-", ""), Set.new()
+  for _, service in data.entries(model.services) do
+    local image, name = data.text(service, "image"), text.name(image_name(service)):gsub("%-", "")
+    if data.is_map(service.build) then
+      dockerfile, built[image or ""] = nil, image and service.build
+    elseif image and not is_image(service, SERVERS .. "|" .. PROXIES) and (name == folder or #name > 3 and folder:find(name, 1, true)) then
+      own_images:add(image)
+    end
+  end
+  if dockerfile and #own_images == 1 then
+    built[own_images[1]] = data.new_map()
+    data.put(built[own_images[1]], "context", top.project.root)
+    data.put(built[own_images[1]], "dockerfile", dockerfile ~= "Dockerfile" and dockerfile or nil)
+    top.project.notes:add(('The image %s seems to be this project\'s, so %s is built in its place. If it is not, replace '
+      .. '"build" with "image".'):format(own_images[1], dockerfile))
+  end
+  for _, service in data.entries(model.services) do
+    data.put(service, "build", service.build or built[data.text(service, "image") or ""])
+    service.image = not service.build and service.image or nil
+  end
+end
+
+-- Returns the module with the source of a service's image, and the path of the Dockerfile from there. An image that
+-- only configures a server, such as one in docker/grafana, has none.
+local function find_module(project, service)
+  local context = relative_dir(project, data.text(service, "build", "context"))
+  local path = context and text.normalize_path(context .. (data.text(service.build, "dockerfile") or "Dockerfile"))
+  local found
+  for _, m in ipairs(path and project.modules or {}) do
+    local has_source = m.dir == context and (m.is_top or m.language) or m.language and #m.dir > #context
+    if has_source and not m.declared and text.starts_with(path, m.dir) and (not found or #m.dir > #found.dir) then
+      found = m
+    end
+  end
+  return found, found and path:sub(#found.dir + 1)
+end
+
+-- Returns the sign by which the service is meant for development, or nil.
+local function find_development_sign(project, name, service)
+  local command = table.concat(data.texts(service, "command"), " ")
+  local stage = (data.text(service, "build", "target") or "") .. " " .. (data.text(service, "build", "dockerfile") or "")
+  for _, mount in ipairs(data.list(service, "volumes")) do
+    local dir = data.text(mount, "type") == "bind" and relative_dir(project, data.text(mount, "source"))
+    if dir and (mount.source == service.build.context or re.has(dir, "(?:^|/)(?:src|app)/$")) then
+      return name .. " mounts the source code"
+    end
+  end
+  local setting = re.match(data.flatten(service.environment):lower(),
+    "^(?:(?:node|rails|app|flask)_env|aspnetcore_environment|spring_profiles_active)=(?:dev|development|local)$")
+  return re.has(command, keys.DEVELOPMENT_COMMAND) and name .. " runs a development server"
+    or re.has(stage:lower(), [[\b(?:dev|development|local)\b]]) and name .. " builds a development image"
+    or setting and name .. " has the setting " .. setting:gsub("^[^=]*", string.upper) or nil
+end
+
+-- Returns why the file does not describe the production services, or nil.
+local function find_obstacle(project, model)
+  local has_application = false
+  for name, service in data.entries(model.services) do
+    local dir = relative_dir(project, data.text(service, "build", "context"))
+    local is_application = find_module(project, service) ~= nil
+    local sign = is_application and find_development_sign(project, name, service)
+    if sign then
+      return "it is for development: " .. sign
+    elseif service.build and not (dir and text.is_safe_word(dir .. (data.text(service, "build", "dockerfile") or "."))) then
+      return name .. " is built outside of the project"
+    end
+    has_application = has_application or is_application
+  end
+  return not has_application and "it does not build the project's code" or project.no_dockerfile and "--no-dockerfile is set"
+    or not project.has_builder and "this machine has no buildah, podman or docker" or nil
+end
+
+local function leave_out_tools(project, model, profiles)
+  for name, service in data.entries(model.services) do
+    local is_tool = is_image(service, DEVELOPMENT_TOOLS) or re.has(name, "^(?:" .. DEVELOPMENT_TOOLS .. ")$")
+      or re.has(name, DEVELOPMENT_TASKS) and not service.expose
+    local reason = is_tool and "it is a tool for development"
+      or is_image(service, BUILT_IN) and "Flotilla does its work"
+    if reason then
+      project.notes:add(("%s of %s is left out, because %s."):format(name, project.compose_file, reason))
+    end
+    local is_active = not service.profiles
+    for _, profile in ipairs(data.texts(service, "profiles")) do
+      is_active = is_active or ("," .. profiles .. ","):find("," .. profile .. ",", 1, true) ~= nil
+    end
+    if not reason and not is_active then
+      project.notes:add(("%s of %s is left out, because its profile is not active."):format(name, project.compose_file))
+    end
+    service.profiles = nil
+    model.services[name] = not reason and is_active and service or nil
+  end
+end
+
+-- The first server of each kind gets the name that "flotilla add" would give it.
+local function declare_databases(project, model)
+  for name, service in data.entries(model.services) do
+    local server = compose_databases.recognize(name, service)
+    local own_name = server and databases.PROGRAMS[server.program].name
+    if server and not project.declared_databases[own_name] and (name == own_name or not model.services[own_name]) then
+      project.declared_databases[own_name] = server
+    end
+  end
+end
+
+-- Gives each service a module. Further services of one image are its workers, and share its keys and its migration.
+local function add_modules(project, model, published)
+  local modules, owners = {}, {}
+  local order = Set.new()
+  for name in data.entries(model.services) do
+    order:add(published[name] and name or nil)
+  end
+  project.insert_at = #project.modules + 1
+  for _, name in ipairs(order:extend(data.keys(model.services))) do
+    local service = model.services[name]
+    local source, dockerfile = find_module(project, service)
+    local m
+    if source then
+      local image = source.dir .. dockerfile
+      m = source:add_copy({ dockerfile = dockerfile, is_worker = false })
+      m.process, owners[image] = owners[image] and name, owners[image] or text.name(name)
+      m.owner = owners[image]
+    else
+      m = project:add_module({ description = "the image " .. (data.text(service, "image") or "of a Dockerfile"), kind = "image",
+        owner = text.name(name) })
+      m:join_group("image " .. name)
+    end
+    m.name, m.declared, modules[name] = text.name(name), { service = service, variables = service.environment, keys = data.new_map() }, m
+    if not source and published[name] then
+      m.entry_rank, m.entry_reason = 0, "it is the proxy that publishes a port"
+    elseif not source then
+      m.is_private = "It has no route, so only the other services can call it."
+    elseif next(published) and not published[name] then
+      m.entry_rank, m.entry_reason = 10, "no other server can have it"
+    end
+  end
+  return modules
+end
+
+-- A server keeps its image unless all of its clients can be given the new password, and use the same database.
+local function replace_server(project, model, modules, server)
+  local rewrites, database_names = {}, Set.new()
+  for name, m in pairs(modules) do
+    local service = m.declared.service
+    local changes, has_password = compose_databases.rewrite(server, service.environment, database_names)
+    local is_named = data.keys(changes)[1] ~= nil
+    local has_driver = re.has(m.libraries, databases.PROGRAMS[server.program].driver)
+    if name ~= server.host and (is_named or has_driver or data.get(service, "depends_on", server.host)) then
+      local can_connect = service.env_file and server.program ~= "redis" or databases.can_connect(m, server.program)
+      if not has_password and (is_named and not m.spring or not can_connect) then
+        return false
+      end
+      rewrites[m] = changes
+    end
+  end
+  if not next(rewrites) or #database_names > 1 then
+    return false
+  end
+  if model.services[server.host].volumes then
+    project.notes:add(("The database of %s starts empty. To copy data into it, use: flotilla backups load"):format(server.host))
+  end
+  modules[server.host].declared, modules[server.host], model.services[server.host] = nil, nil, nil
+  project:each(function(m)
+    databases.use(m, server.program)
+    m.declared.database = server.program ~= "redis" and not data.keys(rewrites[m])[1] and server.program or m.declared.database
+    for variable, value in data.entries(rewrites[m]) do
+      m.declared.service.environment[variable] = nil
+      if re.has(variable, "^(?:DB|REDIS)_HOST$") then
+        databases.provide(m, variable, server.program, "host")
+      end
+      m:provide(variable, value)
+    end
+  end, function(m) return rewrites[m] end)
+  return true
+end
+
+-- True if the value is the password of a server that keeps its image, or an address of another service of the file.
+local function is_for_own_server(modules, value)
+  for name, m in pairs(modules) do
+    if re.has(value, "[@=]" .. re.quote(name) .. "(?:[:/; ]|$)") then
+      return true
+    end
+    for variable, own in data.entries(m.kind == "image" and m.declared.variables) do
+      if own == value and keys.is_confidential(variable) then
+        return true
+      end
+    end
+  end
+  return false
+end
+
+-- No key of the repository is copied. The passwords of a server that keeps its image are, since code may have them too.
+local function take_variables(m, modules)
+  local plain = data.new_map() -- The translator reads these for its guesses.
+  for name, value in data.entries(m.declared.variables) do
+    local is_unknown, is_confidential = value:find(reader.UNKNOWN) ~= nil, keys.is_confidential(name, value)
+    if m.kind ~= "image" and keys.is_own_key(m, name) or name == "APP_KEY" and m.framework == "Laravel" then
+      m.own_keys:add(name)
+    elseif is_unknown and is_confidential and (m.kind == "image" or is_for_own_server(modules, value)) then
+      keys.demand(m, name)
+    elseif is_unknown and (value:find("://") or SERVER_OF[name] and not m.needs:has(SERVER_OF[name])) then
+      keys.demand(m, name)
+    elseif is_unknown or value == "" then
+      m.mentioned:add(name)
+    elseif re.has(name, "(?:^|_)(?:(?:APP|BASE|SITE|PUBLIC|ROOT|EXTERNAL|NEXTAUTH)_URL|ORIGIN|SITE_ROOT)$")
+      and re.has(value, [[^https?://(?:localhost|127\.0\.0\.1)\b]]) then
+      m.address_variables:add(name)
+    elseif value:find("^secret:") or is_confidential and m.kind ~= "image" and not is_for_own_server(modules, value) then
+      keys.demand(m, name)
+    else
+      m:provide(name, (value:gsub("%${secret:", "$%0")))
+      data.put(plain, name, not is_confidential and value or nil)
+      if is_confidential then
+        m:add_step("flotilla.yaml has %s of %s from %s, which anyone with the repository knows: before you store real data, "
+          .. "replace it with a secret", name, m.name, m.project.compose_file)
+      end
+    end
+  end
+  m.declared.service.environment = plain
+  for _, entry in ipairs(data.list(m.declared.service, "env_file")) do
+    m:add_step('%s has variables in %s, which is not read: add those for production under "env"', m.name,
+      data.text(entry, "path") or data.text(entry) or "a file")
+  end
+  m.declared.service.env_file = nil
+end
+
+-- A file that the repository lacks would become a directory, and code on a volume would never be updated.
+local function adapt_mounts(m, top)
+  local service, kept = m.declared.service, {}
+  for _, mount in ipairs(data.list(service, "volumes")) do
+    local dir = data.text(mount, "type") == "bind" and relative_dir(m.project, data.text(mount, "source"))
+    local path = dir and dir:sub(1, -2)
+    if data.flatten(mount):find(reader.UNKNOWN) then
+      m:add_step("The mount at %s of %s is left out, because it has a variable without a value", data.text(mount, "target") or "", m.name)
+    elseif re.has(path, [[(?:^|/)\.env$]]) then
+      m:add_step('%s mounts %s, which is not uploaded: add its variables under "env"', m.name, path)
+    elseif re.has(path, [[\.(?:db3?|sqlite3?)$]]) then
+      m:add_step('%s keeps its data in the file %s, but a volume is a directory: add one under "volumes", and move the '
+        .. "file there", m.name, path)
+    elseif re.has(path, [[\.(?:json|php|ya?ml|toml|conf|ini|xml|properties|py|js)$]]) and not top:list(path)[1] then
+      m:add_step("%s mounts %s, which the repository does not have: create it, and add it to container.mounts", m.name, path)
+    else
+      kept[#kept + 1] = mount
+      local is_code = re.has(dir, "(?:^|/)(?:web|www|html|templates|views|static|assets|themes?)/$")
+        and top:find(dir .. "{,*/,*/*/}*.{html,css,js,php}")
+      if is_code and m.kind ~= "image" and not mount.read_only then
+        data.put(mount, "read_only", true)
+        m.project.notes:add(("%s looks like code, so %s gets it read-only with each release."):format(path, m.name))
+      end
+    end
+  end
+  service.volumes = service.volumes and kept
+end
+
+local function drop_unknown_keys(m)
+  local service = m.declared.service
+  if re.has(data.flatten(service.labels), [[traefik\..*middlewares]]) then
+    m:add_step("%s has middleware of Traefik, which is not imported: if that restricts access, add \"auth\" to its route "
+      .. "before you deploy", m.name)
+  end
+  for name, value in data.entries(service, "build", "args") do
+    if value:find(reader.UNKNOWN) then
+      service.build.args[name] = nil
+      m:add_step('The build of %s may need the argument %s: add it under "build.args"', m.name, name)
+    end
+  end
+  service.labels = nil
+  for key, value in data.entries(service) do
+    if data.flatten(value):find(reader.UNKNOWN) then
+      m:add_step('"%s" of %s is left out, because it has a variable without a value: add what the service needs', key, m.name)
+      service[key] = nil
+    end
+  end
+end
+
+local function drop_missing_dependencies(model)
+  for _, service in data.entries(model.services) do
+    for name in data.entries(service, "depends_on") do
+      service.depends_on[name] = model.services[name] and service.depends_on[name]
+    end
+  end
+end
+
+-- The translator of "flotilla import compose" handles all keys except the variables.
+local function translate(project, model, modules)
+  drop_missing_dependencies(model)
+  local result, fault = host.translate_compose(model, project.root)
+  for name, m in pairs(modules) do
+    local translated = data.get(result, "services", m.name)
+    if translated then
+      translated.env, m.declared.keys = nil, translated
+      if m.kind ~= "image" and not m.process then -- An application gets the usual policy for restarts and releases.
+        translated.restart = nil
+        data.put(translated.rollout or data.new_map(), "fail", nil)
+      end
+      m.is_worker = translated.listen == "none" or translated.job ~= nil
+      project.has_migration_job = project.has_migration_job or translated.job ~= nil and re.has(data.flatten(translated) .. name, "migrat")
+    else
+      m.declared.problem = fault or ("%s has keys that cannot be imported, as the report of %s says."):format(name, project.compose_file)
+    end
+  end
+  project.compose_report = data.get(result, "report")
+end
+
+-- As without a Compose file, the only application has the project's name. Returns its former name.
+local function rename_application(project, model, published)
+  local name, sources = next(published), Set.new()
+  for _, service in data.entries(model.services) do
+    local source = find_module(project, service)
+    sources:add(source and source.dir)
+    name = not (service.links or service.network_mode or service.volumes_from) and name or nil
+  end
+  if not name or next(published, name) or #sources > 1 or project.entry or model.services[project.id]
+    or not find_module(project, model.services[name]) then
+    return nil
+  end
+  local renamed = data.new_map()
+  for own_name, service in data.entries(model.services) do
+    data.put(renamed, own_name == name and project.id or own_name, service)
+    if data.get(service, "depends_on", name) then
+      data.put(service.depends_on, project.id, service.depends_on[name])
+    end
+  end
+  model.services, published[name], published[project.id] = renamed, nil, true
+  return name
+end
+
+local function take_services(project, model, published)
+  local former_name = rename_application(project, model, published)
+  local modules = add_modules(project, model, published)
+  for _, name in ipairs({ "db", "redis" }) do
+    local server = project.declared_databases[name]
+    if server and not replace_server(project, model, modules, server) then
+      project.declared_databases[name] = nil
+    end
+  end
+  local declared = {}
+  for _, m in ipairs(project.modules) do
+    if m.declared then
+      declared[#declared + 1] = m
+      -- The file has all servers. The rules only connect a service for which it sets no variables.
+      m.database, m.has_own_database = m.declared.database, not m.declared.database
+      m.own_servers:add("redis", "mongo")
+      m.steps = Set.new() -- Those of its language are for a process.
+      take_variables(m, modules)
+      adapt_mounts(m, project.modules[1])
+      drop_unknown_keys(m)
+      project.steps:extend(m.steps)
+    end
+  end
+  translate(project, model, modules)
+  if former_name and #declared > 1 then
+    local own = modules[project.id].declared.keys
+    data.put(own, "aliases", Set.new():extend(data.texts(own, "aliases")):add(former_name))
+  end
+  project.modules, project.follows_compose = declared, true
+end
+
+-- A file for production overrides the base file, unless it is complete and the base file has other services or is for
+-- development.
+local function choose_files(top)
+  local base, production = top:find(BASE), top:find(PRODUCTION)
+  local model = base and production and reader.read(top, { base })
+  if not model then
+    return { production or base }
+  end
+  local is_complete, is_separate = true, re.has(find_obstacle(top.project, model), "^it is for development")
+  for name, service in data.entries(reader.parse(top, production), "services") do
+    is_complete = is_complete and (data.get(service, "image") or data.get(service, "build"))
+    is_separate = is_separate or not model.services[name] and data.get(service, "build")
+  end
+  if is_complete and is_separate then
+    top.project.notes:add(("%s is not used, because %s is complete."):format(base, production))
+    return { production }
+  end
+  return { base, production }
+end
+
+-- Returns a table that has true for the services that are most likely meant for visitors.
+local function find_public_services(project, model, reach)
+  local public, widest = {}, 0
+  for name, service in data.entries(model.services) do
+    local can_be_entry = find_module(project, service) or is_image(service, PROXIES)
+      or re.has(name, "(?:^|[-_])(?:proxy|gateway|" .. PROXIES .. ")$")
+    for dependency in data.entries(not is_image(service, SERVERS) and service.depends_on) do
+      can_be_entry = can_be_entry or find_module(project, model.services[dependency])
+    end
+    if can_be_entry and reach[name] and reach[name] >= widest then
+      public, widest = reach[name] > widest and {} or public, reach[name]
+      public[name] = true
+    end
+  end
+  return public
+end
+
+function compose.apply(project)
+  local top = project.modules[1]
+  local paths = choose_files(top)
+  for _, path in ipairs(#paths == 0 and top:list("{,docker/}{compose,docker-compose}*.{yaml,yml}") or {}) do
+    project.notes:add(("%s is not used. To deploy its services instead, run: flotilla import compose %s"):format(path, path))
+  end
+  if #paths == 0 then
+    return
+  end
+  project.compose_file = table.concat(paths, " and ")
+  local model, reach = reader.read(top, paths)
+  if not model then
+    project.notes:add(("%s is not used, because %s. To deploy its services, run: flotilla import compose")
+      :format(project.compose_file, reach))
+    return
+  end
+  leave_out_tools(project, model, top.example.COMPOSE_PROFILES or "")
+  build_own_images(top, model)
+  declare_databases(project, model)
+  local obstacle = find_obstacle(project, model)
+  if obstacle then
+    project.compose_services = model.services
+    project.notes:add(("Only the databases of %s are considered, because %s. To deploy it as it is, run: flotilla import "
+      .. "compose"):format(project.compose_file, obstacle))
+  else
+    take_services(project, model, find_public_services(project, model, reach))
+  end
+end
+
+return compose

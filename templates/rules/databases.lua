@@ -1,0 +1,202 @@
+-- Databases by name: which program a service uses, and the variables that lead to its server.
+local data = require("data")
+local re = require("re")
+local Set = require("set")
+local text = require("text")
+
+local databases = {}
+
+-- The names and versions are those of "flotilla add".
+databases.PROGRAMS = {
+  postgres = { name = "db", port = "5432", version = "17", oldest = 13,
+    driver = "postgresql|driver/postgres|go-pg/|psycopg|asyncpg|^(?:pg|postgres)$|lib/pq|jackc/pgx|npgsql|features=postgres" },
+  mariadb = { name = "db", port = "3306", version = "11.4", oldest = 10.4, driver = "mariadb" },
+  mysql = { name = "db", port = "3306", version = "8.4", oldest = 5.7, driver = "mysql" },
+  redis = { name = "redis", port = "6379", version = "7.4", oldest = 6, driver = [[\b(?:io)?redis\b|sidekiq]] },
+}
+
+-- Returns the value of a setting such as "host" or "password" for the server of `program`.
+function databases.setting(program, part)
+  local name = databases.PROGRAMS[program].name
+  local password = "secret:" .. name .. "-password"
+  local users = { postgres = "app${" .. password .. "|login_suffix}", redis = "default" }
+  return ({ host = name, port = databases.PROGRAMS[program].port, user = users[program] or "app", name = "app",
+    password = password, inner_password = "${" .. password .. "}", url_password = "${" .. password .. "|url}" })[part]
+end
+
+-- `path` follows the port, and is by default the name of the database.
+function databases.url(program, scheme, path)
+  local function setting(part)
+    return databases.setting(program, part)
+  end
+  return ("%s://%s:%s@%s:%s%s"):format(scheme, setting("user"), setting("url_password"), setting("host"), setting("port"),
+    path or program == "redis" and "" or "/app")
+end
+
+-- Gives a variable a setting. "needs" provides DB_HOST and DB_PORT as a pair, so neither is replaced alone.
+function databases.provide(m, variable, program, part)
+  local prefix = text.variable(databases.PROGRAMS[program].name)
+  if variable == prefix .. "_HOST" or variable == prefix .. "_PORT" then
+    m:provide(prefix .. "_HOST", databases.setting(program, "host"))
+    m:provide(prefix .. "_PORT", databases.setting(program, "port"))
+  else
+    m:provide(variable, databases.setting(program, part))
+  end
+end
+
+-- Returns the programs for which the service has a driver. MySQL's drivers also work with MariaDB.
+local function list_possible_programs(m)
+  local programs = Set.new()
+  for _, program in ipairs({ "postgres", "mariadb", "mysql" }) do
+    programs:add(re.has(m.libraries, databases.PROGRAMS[program].driver) and program or nil)
+  end
+  return programs
+end
+
+local function find_configured_program(m)
+  local named = re.match(m:read("prisma/schema.prisma"), 'provider *= *"(postgres|mysql)')
+    or re.match(m.settings, [[^spring\.(?:datasource|r2dbc)\.url=.*(?:jdbc|r2dbc):(postgres|mysql|mariadb)]])
+    or m.django and re.match(m.settings, [[backends\.(postgres|mysql)]])
+  local example = re.match(data.flatten(m.example),
+    "^(?:DATABASE_URL|DB_(?:URL|CONNECTION|DIALECT|CLIENT)|DATABASE_TYPE)=(postgres|pg|mysql|mariadb)")
+  return named or example == "pg" and "postgres" or example
+end
+
+-- A driver shows only that a program is possible. With several, the settings or the Compose file must decide.
+local function choose_program(m)
+  local possible, declared = list_possible_programs(m), m.project.declared_databases.db
+  local configured = find_configured_program(m)
+  if declared and (possible:has(declared.program) or declared.program == "mariadb" and possible:has("mysql"))
+    and (not configured or (configured == "postgres") == (declared.program == "postgres")) then
+    return declared.program
+  elseif configured and (#possible > 0 or m:find("prisma/schema.prisma")) then
+    return configured
+  elseif possible:has("postgres") and #possible > 1 then
+    m:add_step("%s has drivers for %s, and no setting chooses one: add the one that it needs with flotilla add", m.name,
+      table.concat(possible, " and "))
+    return nil
+  end
+  return possible[1]
+end
+
+-- Adds the server to the file if the Compose file declares it, and otherwise to the next steps.
+function databases.use(m, program)
+  local project, name = m.project, databases.PROGRAMS[program].name
+  local declared = project.declared_databases[name]
+  if not declared or declared.program ~= program or project.names:has(name) or project.servers[name] and not declared.is_used then
+    project.users[program] = (project.users[program] or Set.new()):add(m.name)
+    return
+  elseif not declared.is_used then
+    local image = program .. ":" .. declared.version
+    declared.is_used = true
+    data.put(project.servers, name, { { "database", image }, { "aliases", Set.new(declared.host ~= name and declared.host or nil) } })
+    project.server_lines:add(("%s: the database %s, for the service %s of %s"):format(name, image, declared.host, project.compose_file))
+  end
+  m.needs:add(name)
+end
+
+local URL_PARTS = { HOST = "host", HOSTNAME = "host", SERVER = "host", PORT = "port", USER = "user", USERNAME = "user",
+  PASSWORD = "password", PASS = "password", NAME = "name", DB = "name", DATABASE = "name" }
+
+-- Returns the setting for which a variable such as DB_USER stands.
+function databases.part_of(variable)
+  return URL_PARTS[variable:upper():match("[^_]*$"):gsub("^PG", "")]
+end
+
+-- A connection string in a variable with another name gets the URL that "flotilla add" provides.
+local function connect_go(m)
+  local function provide_url(name)
+    if name and not m.env[name] then
+      m:provide(name, databases.url("postgres", "postgres"))
+      m:why("It reads %s, which gets the address of the database that flotilla add creates.", name)
+    end
+  end
+
+  if m.database == "postgres" then
+    provide_url(not re.has(m.source, '"(?:DATABASE|DB)_URL"')
+      and (re.match(m.source, '"((?:DB|DATABASE|POSTGRES|PG)_(?:URL|URI|DSN|SOURCE|CONN[A-Z_]*))"')
+        or re.match(m.source, [["([A-Z][A-Z\d_]*)", *"postgres(?:ql)?://]])))
+    -- Libraries for configuration put the application's prefix before the name of each variable.
+    local prefix = re.match(m.source, [[(?:PrefixLookuper|SetEnvPrefix|envconfig\.Process)\("([A-Za-z][A-Za-z\d]*)_?"]])
+    local name = prefix and re.match(m.source, '"((?:DATABASE|DB)_URL)[",]')
+    provide_url(name and prefix:upper() .. "_" .. name)
+  end
+  local switch = re.match(m.source, '"((?:RUN|AUTO)_MIGRAT(?:E|IONS?)|MIGRATE_ON_START(?:UP)?)[",]')
+  if switch then
+    m:provide(switch, "true")
+    m:why("It reads %s, which is set so that it creates its tables.", switch)
+  end
+end
+
+-- Returns the variables such as DB_USER that the service reads, if a host and a password are among them.
+local function list_settings(m)
+  local names = Set.new()
+  for name in re.each(m.source .. data.flatten(m.example), [[\b(?:PROD_|PRODUCTION_)?(?:DB_|DATABASE_|POSTGRES_|POSTGRESQL_|]]
+    .. [[PG_?|MYSQL_|TYPEORM_)(?:HOST|HOSTNAME|SERVER|PORT|USER|USERNAME|PASS|PASSWORD|NAME|DATABASE|DB|DIALECT)\b]]) do
+    names:add(name)
+  end
+  return re.has(names:lines(), "(?:HOST|HOSTNAME|SERVER)$") and re.has(names:lines(), "PASS(?:WORD)?$") and names or nil
+end
+
+-- True if the rules know how to tell the service the address and the password of a server.
+function databases.can_connect(m, program)
+  local variable = program == "redis" and [[\bREDIS_URL\b]] or [[\bDATABASE_URL\b]]
+  return m.spring ~= nil or re.has(m.source .. data.flatten(m.example), variable)
+    or program ~= "redis" and (m.framework ~= nil or list_settings(m) ~= nil)
+end
+
+-- The name "db" leads to the standard port, so the application needs no variable for the port.
+local function connect_settings(m)
+  local names = list_settings(m)
+  if not names then
+    return
+  end
+  m:why("It reads %s, which get the settings of the database that flotilla add creates.", text.list(names))
+  for _, name in ipairs(names) do
+    if name:find("DIALECT$") then
+      m:provide(name, m.database)
+    else
+      databases.provide(m, name, m.database, databases.part_of(name))
+    end
+  end
+end
+
+-- An image has no sitecustomize.py, which resolves these values for a process.
+local function connect_python_image(m)
+  local scheme = m.python.derived.DATABASE_DRIVER
+  if m.database and scheme then
+    m:provide("DATABASE_URL", databases.url(m.database, scheme))
+  end
+  for name, value in data.entries(m.python.derived) do
+    local url, part = value:match("^from:(%u+_URL)%.?(.*)")
+    local program = url == "REDIS_URL" and "redis" or url and m.database
+    if program and part ~= "" then
+      databases.provide(m, name, program, part)
+    elseif program then
+      m:provide(name, databases.url(program, program == "redis" and "redis" or scheme or program == "postgres" and "postgresql" or "mysql"))
+    end
+  end
+end
+
+function databases.connect(m)
+  m.database = not m.has_own_database and (m.database or choose_program(m)) or nil
+  if m.database then
+    databases.use(m, m.database)
+    m:why("It uses a database (%s).", m.database)
+    if m.go then
+      connect_go(m)
+    end
+    if not m.python and not m.spring and (m.declared or not re.has(m.source, [[\bDATABASE_URL\b]])) then
+      connect_settings(m)
+    end
+  end
+  if m.python and m.kind == "dockerfile" and (not m.declared or m.declared.database) then
+    connect_python_image(m)
+  end
+  if re.has(m.libraries, databases.PROGRAMS.redis.driver) and not m.own_servers:has("redis") then
+    databases.use(m, "redis")
+    m:why("It has a Redis client.")
+  end
+end
+
+return databases

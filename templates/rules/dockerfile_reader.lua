@@ -1,0 +1,106 @@
+-- Reads what a Dockerfile declares. Source: https://docs.docker.com/reference/dockerfile/
+local re = require("re")
+local Set = require("set")
+local shell = require("shell")
+
+local reader = {}
+
+local INSTRUCTIONS = "^(?:ADD|ARG|CMD|COPY|ENTRYPOINT|ENV|EXPOSE|FROM|HEALTHCHECK|LABEL|MAINTAINER|ONBUILD|RUN|SHELL|"
+  .. "STOPSIGNAL|USER|VOLUME|WORKDIR)$"
+local DEBUGGER_PORTS = Set.new("9229", "5005", "5678", "2345")
+
+-- Iterates over the name and the arguments of each instruction.
+local function instructions(m, path)
+  local source = re.replace(re.replace(m:read(path), [[^[ \t]*#.*\n]], ""), [[\\\n]], " ")
+  local lines = source:gmatch("%S[^\n]*")
+  return function()
+    for line in lines do
+      local name, arguments = line:match("^%s*(%S+)%s*(.*)")
+      for marker in re.each(re.has(name:upper(), "^(?:RUN|COPY)$") and arguments or nil, [[(?:^| )<<-?["']?([A-Za-z_]\w*)]]) do
+        repeat
+          local document = lines()
+        until not document or document:match("^%s*(.*)") == marker
+      end
+      if re.has(name:upper(), INSTRUCTIONS) then
+        return name:upper(), arguments
+      end
+      m:warn(path, ('"%s" is not an instruction'):format(name:sub(1, 40)))
+    end
+    return nil
+  end
+end
+
+-- Splits arguments in the form of JSON or of words. An unknown variable stays as it is written.
+local function words_of(stage, arguments)
+  local words = shell.split(arguments:find("^%[") and arguments:gsub("[][,]", " ") or arguments)
+  for i, word in ipairs(words) do
+    words[i] = shell.expand(word, function(name, written) return stage.variables[name] or nil, written end)
+  end
+  return words
+end
+
+local function begin_stage(base, parent, arguments)
+  local stage = { base = parent and parent.base or base, workdir = parent and parent.workdir, variables = {}, env = {},
+    command = parent and parent.command or "", entrypoint = parent and parent.entrypoint or "",
+    ports = Set.new():extend(parent and parent.ports or {}), volumes = Set.new():extend(parent and parent.volumes or {}) }
+  for name, value in pairs(arguments.variables) do
+    stage.variables[name] = value
+  end
+  for name, value in pairs(parent and parent.env or {}) do
+    stage.variables[name], stage.env[name] = value, value
+  end
+  return stage
+end
+
+local function assign(stage, name, words)
+  if words[1] and not words[1]:find("=") and name == "ENV" then
+    words = { words[1] .. "=" .. table.concat(words, " ", 2) }
+  end
+  for _, word in ipairs(words) do
+    local variable, value = word:match("^([^=]+)=(.*)")
+    if variable then
+      stage.variables[variable], stage.env[variable] = value, name == "ENV" and value or stage.env[variable]
+    end
+  end
+end
+
+local function apply(stage, name, arguments)
+  local words = words_of(stage, arguments)
+  if name == "ARG" or name == "ENV" then
+    assign(stage, name, words)
+  elseif name == "WORKDIR" and words[1] then
+    stage.workdir = (words[1]:find("^/") and words[1] or (stage.workdir or "") .. "/" .. words[1]):gsub("/+$", "")
+  elseif name == "VOLUME" then
+    stage.volumes:extend(words)
+  elseif name == "EXPOSE" then
+    for _, word in ipairs(words) do
+      local port = re.match(word:lower(), [[^(\d+)(?:/tcp)?$]])
+      stage.ports:add(not DEBUGGER_PORTS:has(port) and port or nil)
+      stage.has_unknown_port = stage.has_unknown_port or word:find("$", 1, true) ~= nil
+    end
+  elseif name == "CMD" or name == "ENTRYPOINT" then
+    stage[name == "CMD" and "command" or "entrypoint"] = table.concat(words, " ")
+  end
+end
+
+-- Returns the stage `target`, or the last one. Its field `text` has all instructions of the file, one in each line.
+function reader.read(m, path, target)
+  local before_stages = begin_stage("", nil, { variables = {} })
+  local stage, stages, lines, all_ports = before_stages, {}, {}, Set.new()
+  for name, arguments in instructions(m, path) do
+    lines[#lines + 1] = name .. " " .. arguments .. "\n"
+    if name == "FROM" then
+      local words = words_of(before_stages, arguments:gsub("^%-%-%S+%s+", ""))
+      stage = begin_stage(words[1] or "", stages[(words[1] or ""):lower()], before_stages)
+      stages[(words[3] or ""):lower()] = stage
+    else
+      apply(stage, name, arguments)
+      all_ports:extend(stage.ports)
+    end
+  end
+  stage = target and stages[target:lower()] or stage
+  stage.text, stage.all_ports = table.concat(lines), all_ports
+  return stage
+end
+
+return reader

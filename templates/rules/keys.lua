@@ -1,0 +1,128 @@
+-- Signing keys, passwords and development settings, which must not reach production as the repository has them.
+local data = require("data")
+local re = require("re")
+local Set = require("set")
+local text = require("text")
+
+local keys = {}
+
+-- A name with any other word, such as STRIPE or CLIENT, may be that of a key which another party has issued.
+local OWN_WORDS = Set.new("APP", "AUTH", "BASE", "CONFIRM", "COOKIE", "CSRF", "DJANGO", "EMAIL", "FLASK", "FORGOT", "JWT",
+  "KEY", "NEXTAUTH", "REFRESH", "RESET", "SECRET", "SECURITY", "SESSION", "SIGNING", "SYMMETRIC", "TOKEN")
+local KEY_NAME = "(?:SECRET_KEY(?:_BASE)?|(?:JWT|SESSION|COOKIE|SIGNING|TOKEN)_?(?:SECRET|KEY)|"
+  .. "(?:jwt|session|cookie)_?[sS]ecret|secret_key)"
+
+-- True if only the application itself uses the value of this variable, so that any random value works.
+function keys.is_own_key(m, name)
+  local prefix = text.variable(m.project.id) .. "_"
+  name = (text.starts_with(name, prefix) and name:sub(#prefix + 1) or name):gsub("ACCESS_TOKEN", "TOKEN")
+  for word in name:gmatch("[^_]+") do
+    if not OWN_WORDS:has(word) then
+      return false
+    end
+  end
+  return re.has(name, "SECRET(?:_KEY)?(?:_BASE)?$|(?:JWT|SESSION|COOKIE|SIGNING|SYMMETRIC)_KEY$") and not re.has(name, "^EMAIL_")
+end
+
+function keys.is_confidential(name, value)
+  local is_named = re.has(name:upper(), "(?:(?:^|_)PASS|PASSWORD|PASSWD|PWD|SECRET|TOKEN|KEY|SALT|CREDENTIALS?)(?:_|$)")
+    and not re.has(name:upper(), "(?:SORT|CACHE|PARTITION|PRIMARY|ROUTING|PUBLIC)_KEY")
+    and not re.has(name:upper(), "_(?:FILE|PATH|DIR|URL|NAME|HEADER|TTL|TIMEOUT|LENGTH|MINUTES|SECONDS|DAYS|IN|DURATION|ENABLED)$")
+  return is_named and not re.has((value or ""):lower(), "^(?:true|false|yes|no|0|1)$")
+    or re.has((value or ""):lower(), "://[^/@]*:[^/@]*@|(?:password|pwd)=")
+end
+
+function keys.generate(m, name)
+  -- The services of a Compose file may verify each other's signatures.
+  local secret = (m.declared and m.project.id or m.owner) .. "/" .. text.name(name)
+  -- A cipher takes exactly 32 bytes, and a generated secret has 64.
+  local recipe = name == "APP_KEY" and "echo base64:$(openssl rand -base64 32)" or name:find("SYMMETRIC") and "openssl rand -hex 16"
+  if recipe and not m.env[name] then
+    m:provide(name, "secret:" .. secret)
+    m.project.steps:add(("Create the key %s: %s | flotilla secret set %s"):format(name, recipe, secret))
+  elseif not m.env[name] then
+    m.secrets:add(secret)
+    m:provide(name, "secret:" .. secret)
+    m:why("It reads %s, which gets a generated secret.", name)
+  end
+end
+
+-- The user stores the value.
+function keys.demand(m, name)
+  local secret = m.project.id .. "/" .. text.name(name)
+  m:provide(name, "secret:" .. secret)
+  m:add_step("Set the required variable %s: flotilla secret set %s", name, secret)
+end
+
+-- A variable overrides any property of Spring, so a key with a literal value is replaced too.
+local function list_spring_keys(m, names)
+  for property, value in re.each(m.settings, "^([^=]*)=(.+)") do
+    local variable = re.match(value, [[^\$\{([A-Z][A-Z\d_]*)[:}].*]])
+    local is_key = re.has(property:lower(), "(?:jwt|token|remember-?me|session|signing).*(?:secret|[.-]key|secret-?key)$")
+      and not re.has(property:lower(), "client|public|private|header|oauth|base64")
+    if variable and (is_key or keys.is_own_key(m, variable)) then
+      names:add(variable)
+    elseif is_key and not value:find("^%$") and re.has(property, [[^[\w.-]+$]]) then
+      names:add((property:upper():gsub("%-", ""):gsub("%.", "_")))
+    end
+  end
+end
+
+function keys.generate_own_keys(m)
+  local candidates, names = Set.new(), Set.new():extend(m.own_keys)
+  for name in re.each(m.source, [[(?:env\.|env\[["']|ENV\[["']|ENV\.fetch\(["']|environ\.get\(["']|environ\[["']|]]
+    .. [[(?:[gG]et|Lookup|\b)[eE]nv\(["']|env::var\("|mapstructure:"|env:")([A-Z][A-Z\d_]*)\b]]) do
+    candidates:add(name)
+  end
+  for _, name in ipairs(candidates:extend(m.named):extend(m.required):extend(data.keys(m.example))) do
+    names:add(keys.is_own_key(m, name) and not m.provided:has(name) and name or nil)
+  end
+  if m.spring then
+    list_spring_keys(m, names)
+  end
+  for _, name in ipairs(names) do
+    keys.generate(m, name)
+  end
+end
+
+local function find_fixed_key(m)
+  for name in re.each(m.source, [[\b(]] .. KEY_NAME .. [=[)["']?]? *(?::?=|:) *(?:\[]byte\()?b?["'][^"']{4}]=]) do
+    local variable = text.variable(name)
+    if m.kind ~= "django" and not re.has(m.secrets:lines(), "/.*" .. text.name(variable) .. "$") then
+      return name
+    end
+  end
+  return nil
+end
+
+local function find_development_setting(m)
+  local profile = not m.env.SPRING_PROFILES_ACTIVE
+    and re.match(m.settings, [[^spring\.profiles\.active=(?:.*\b)?(?:dev|development|local|test)\b.*]])
+  if profile or not m.image then
+    return profile or nil
+  end
+  for _, name in ipairs({ "NODE_ENV", "RAILS_ENV", "APP_ENV", "FLASK_ENV", "ASPNETCORE_ENVIRONMENT", "FLASK_DEBUG", "DEBUG" }) do
+    local value = m.env[name] or m.image.env[name] or ""
+    if re.has(value:lower(), "^(?:dev|development|local|1|true)$") then
+      return name .. "=" .. value
+    end
+  end
+  return m.django and re.match(m.settings, "^DEBUG *= *True") or re.match(m.image.command, keys.DEVELOPMENT_COMMAND)
+end
+
+keys.DEVELOPMENT_COMMAND = [[\b(?:runserver|nodemon|(?:start:|run |yarn |pnpm |next |fastapi |bin/)dev|flask run|artisan serve|]]
+  .. [[dotnet watch|cargo watch)\b|--reload\b]]
+
+-- Names what is left in the code of a server.
+function keys.warn_of_public_service(m)
+  local key, setting = find_fixed_key(m), find_development_setting(m)
+  if key then
+    m:add_step("%s has a fixed %s in its code, with which anyone who has the repository can forge logins: unless "
+      .. 'production overrides it, read it from a variable, and list a secret for that in "generate_secrets"', m.name, key)
+  end
+  if setting then
+    m:add_step('%s would be public with the development setting "%s": change that before you deploy', m.name, setting)
+  end
+end
+
+return keys

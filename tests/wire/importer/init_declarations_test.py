@@ -1,0 +1,277 @@
+#!/usr/bin/env python3
+"""What flotilla init takes from Compose files, Dockerfiles and .env.example. init_declarations_test.py PROGRAM [CASE...]."""
+
+import json
+import os
+import pathlib
+import shutil
+import socket
+import subprocess
+import sys
+import tempfile
+from typing import Any
+
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / "lib"))
+from rig import check, equal, run_cases  # noqa: E402
+
+PROGRAM = pathlib.Path(sys.argv[1]).resolve()
+HOME = tempfile.TemporaryDirectory()
+DOCKERFILE = 'FROM debian\nWORKDIR /app\nCOPY . .\nEXPOSE 8000\nCMD ["./server"]\n'
+POSTGRES_LOGIN = "app${secret:db-password|login_suffix}:${secret:db-password|url}@db:5432/app"
+FLASK = "from flask import Flask\napp = Flask(__name__)\n"
+
+
+class Project:
+    """A repository after flotilla init, on a machine with an image builder."""
+
+    def __init__(self, files: dict[str, str], *flags: str) -> None:
+        self.root = pathlib.Path(tempfile.mkdtemp(dir=HOME.name), "shop")
+        for name, text in {**files, "../podman": ""}.items():
+            (self.root / name).parent.mkdir(parents=True, exist_ok=True)
+            (self.root / name).write_text(text)
+        (self.root.parent / "podman").chmod(0o755)
+        self.report = self.run("init", "--host", "shop.example.com", *flags)
+        self.text = (self.root / "flotilla.yaml").read_text()
+        with socket.socket() as closed:
+            closed.bind(("127.0.0.1", 0))
+            file = json.loads(self.run("deploy", "--check", "--json", "--addr", f"127.0.0.1:{closed.getsockname()[1]}"))
+        self.services: dict[str, Any] = file.get("services", {"shop": file})
+
+    def run(self, *arguments: str) -> str:
+        done = subprocess.run([PROGRAM, *arguments], cwd=self.root, capture_output=True, text=True, timeout=60,
+                              env={**os.environ, "PATH": str(self.root.parent), "HOME": HOME.name})
+        check(done.returncode == 0, done)
+        return done.stdout + ("" if "--json" in arguments else done.stderr)
+
+    def reports(self, *parts: str) -> None:
+        check(all(part in self.report for part in parts), self.report)
+
+
+def spring(properties: str, *dependencies: str) -> dict[str, str]:
+    listed = "".join(f"<dependency>{dependency}</dependency>" for dependency in dependencies)
+    return {"pom.xml": f"<project><dependencies>{listed}</dependencies></project>", "src/main/java/Shop.java": "@SpringBootApplication",
+            "src/main/resources/application.properties": properties}
+
+
+def a_production_file_gives_the_workers_the_volumes_and_the_database() -> None:
+    project = Project({"Dockerfile": DOCKERFILE, "compose.yaml": """
+x-env: &env {SHOP_DSN: "postgres://postgres:published@postgres/shop?sslmode=disable", JWT_SECRET: published}
+services:
+  worker: {build: ., command: ./server work "all queues", environment: *env}
+  web: {build: ., ports: ["80:8000"], volumes: ["uploads:/app/uploads"], environment: *env, depends_on: [postgres]}
+  postgres: {image: "postgres:16-alpine", ports: ["5432:5432"], environment: [POSTGRES_PASSWORD=published]}
+  tests: {build: ., command: ./run-tests, environment: *env}
+  adminer: {image: adminer, ports: ["8080:8080"]}
+volumes: {uploads: }
+"""})
+    equal(set(project.services), {"shop", "worker", "db"})
+    web, worker = project.services["shop"], project.services["worker"]
+    equal((web["route"], web["volumes"], worker.get("route", [])), (["shop.example.com"], ["shop-uploads:/app/uploads"], []))
+    equal(worker["container"]["args"], ["./server", "work", "all queues"])
+    for service in web, worker:
+        equal((service["env"]["SHOP_DSN"], service["env"]["JWT_SECRET"]), (f"postgres://{POSTGRES_LOGIN}?sslmode=disable", "secret:shop/jwt-secret"))
+    check("database: postgres:16\n" in project.text and "publish" not in project.text, project.text)
+    project.reports("adminer of compose.yaml is left out")
+    check("already has" in project.run("add", "postgres") and (project.root / "flotilla.yaml").read_text() == project.text, "add has changed the file")
+
+
+def separate_settings_lead_to_the_database() -> None:
+    env = Project({"Dockerfile": DOCKERFILE, "docker-compose.yml": """
+services:
+  web: {build: ., ports: [8000], environment: {DB_HOST: sql, DB_USER: root, DB_PASSWORD: pw, DB_NAME: shop, SMTP_USER: mail}}
+  sql: {image: mariadb}
+"""}).services["shop"]["env"]
+    equal([env[name] for name in ("DB_HOST", "DB_PORT", "DB_USER", "DB_PASSWORD", "DB_NAME", "SMTP_USER")],
+          ["db", "3306", "app", "secret:db-password", "app", "mail"])
+
+
+def a_server_keeps_its_image_if_a_client_cannot_get_the_password() -> None:
+    project = Project({"Dockerfile": DOCKERFILE, "compose.yaml": """
+services:
+  web: {build: ., ports: [8000], environment: {CACHE_HOST: cache}}
+  cache: {image: "redis:7", volumes: ["cache:/data"]}
+volumes: {cache: }
+"""})
+    equal((set(project.services), project.services["shop"]["env"]["CACHE_HOST"]), ({"shop", "cache"}, "cache"))
+    check("\n" in project.services["cache"]["backup"]["dump"], project.services["cache"])
+
+
+def an_internal_network_stays_internal() -> None:
+    services = Project({"Dockerfile": DOCKERFILE, "compose.yaml": """
+services:
+  web: {build: ., ports: [8000], networks: [default, back]}
+  search: {image: "example/search:1", networks: [back]}
+networks: {back: {internal: true}}
+"""}).services
+    equal([services[name]["container"].get("internal", False) for name in ("shop", "search")], [False, True])
+
+
+def a_development_file_gives_only_its_database() -> None:
+    for sign in 'volumes: [".:/app"]', "command: npm run dev", "environment: [NODE_ENV=development]":
+        project = Project({"package.json": '{"scripts": {"start": "node a.js"}, "dependencies": {"pg": "8"}}', "Dockerfile": DOCKERFILE,
+                           "compose.yaml": f"services:\n  web:\n    build: .\n    {sign}\n  db:\n    image: postgres:15\n"})
+        equal((set(project.services), project.services["shop"]["needs"]), ({"shop", "db"}, ["db"]))
+        check("dev" not in project.text and "database: postgres:15" in project.text, project.text)
+        project.reports("it is for development")
+
+
+def a_file_for_production_overrides_the_base_file() -> None:
+    env = Project({"Dockerfile": DOCKERFILE, "compose.yaml": "services: {web: {build: ., ports: [8000], environment: [MODE=a, KEPT=b]}}",
+                   "compose.prod.yaml": "services: {web: {environment: {MODE: c}}}"}).services["shop"]["env"]
+    equal(env, {"MODE": "c", "KEPT": "b"})
+
+
+def an_override_keeps_the_volumes_and_the_faults_of_the_base_file() -> None:
+    files = {"Dockerfile": DOCKERFILE, "compose.yaml": "services:\n  web:\n    build: .\n    volumes: ['up:/app/up', '${BACKUPS}:/backup']\nvolumes: {up: }\n"}
+    service = Project({**files, "compose.prod.yaml": "services: {web: {build: {context: ., target: production}}}"}).services["shop"]
+    equal(service["volumes"], ["shop-up:/app/up", "shop-backup:/backup"])
+    files["compose.yaml"] = files["compose.yaml"].replace("${BACKUPS}:/backup", ".:/app")
+    Project({**files, "compose.prod.yaml": "services: {web: {restart: always}}"}).reports("it is for development")
+    service = Project({**files, "compose.prod.yaml": "services:\n  web:\n    volumes: !override ['up:/app/up']\n"}).services["shop"]
+    equal(service["volumes"], ["shop-up:/app/up"])
+
+
+def a_port_on_loopback_does_not_make_the_entry_point() -> None:
+    services = Project({"Dockerfile": DOCKERFILE, "compose.yaml": """
+services:
+  admin: {build: ., ports: ["127.0.0.1:9000:9000"]}
+  pages: {build: ., labels: ["traefik.http.routers.a.rule=Host(`a`)"]}
+"""}).services
+    equal([name for name, service in services.items() if service.get("route")], ["shop"])
+    equal(services["shop"]["aliases"], ["pages"])
+
+
+def a_proxy_is_not_bypassed() -> None:
+    services = Project({"Dockerfile": DOCKERFILE, "compose.yaml": """
+services:
+  login: {image: example/single-sign-on, ports: ["80:4180"], depends_on: [web]}
+  web: {build: ., expose: [8000]}
+"""}).services
+    equal([name for name, service in services.items() if service.get("route")], ["login"])
+
+
+def two_databases_of_one_server_are_not_merged() -> None:
+    project = Project({"Dockerfile": DOCKERFILE, "compose.yaml": """
+services:
+  web: {build: ., ports: [80], environment: {MAIN: "postgres://a:b@pg/main", EVENTS: "postgres://a:b@pg:5432/events"}}
+  pg: {image: "postgres:17"}
+"""})
+    equal((set(project.services), project.services["shop"]["env"]["EVENTS"]), ({"shop", "pg"}, "postgres://a:b@pg:5432/events"))
+    project.reports("flotilla.yaml has EVENTS of shop")
+
+
+def the_repositorys_published_image_is_built_instead() -> None:
+    service = Project({"Dockerfile": DOCKERFILE, "compose.yaml": "services: {app: {image: example/shop, volumes: ['./data:/app/data']}}"}).services["shop"]
+    equal((service["build"]["context"], service["volumes"]), (".", ["shop-data:/app/data"]))
+
+
+def no_local_or_published_secret_is_copied() -> None:
+    project = Project({"Dockerfile": DOCKERFILE, ".env": "MAIL_TOKEN=private\nHOOK=https://example.com/private\nSIZE=30\n", ".env.example": "LEVEL=trace\n", "compose.yaml": """
+services:
+  web:
+    build: .
+    environment: ["MAIL=${MAIL_TOKEN}", "HOOK=${HOOK}", "SIZE=${SIZE}", "LEVEL=${LEVEL:-info}", ADMIN_PASSWORD=published, "OTHER=secret:db/published"]
+"""})
+    env = project.services["shop"]["env"]
+    check("private" not in project.text and "published" not in project.text, project.text)
+    equal((env["SIZE"], env["LEVEL"], env["ADMIN_PASSWORD"]), ("30", "info", "secret:shop/admin-password"))
+    project.reports("flotilla secret set shop/admin-password", "MAIL, HOOK")
+
+
+def an_address_with_an_unknown_part_is_demanded() -> None:
+    Project({"Dockerfile": DOCKERFILE, "compose.yaml": "services: {web: {build: ., environment: ['DATABASE_URL=${DATABASE_URL}', 'FEED=amqp://${BROKER}/']}}"}).reports(
+        "flotilla secret set shop/database-url", "flotilla secret set shop/feed")
+
+
+def each_volume_of_the_last_stage_gets_a_name() -> None:
+    service = Project({"Dockerfile": "FROM debian AS tools\nVOLUME /unused\nEXPOSE 1\nfrom debian as base\nENV STORE=/srv/store\nvolume [\"/data\", \\\n"
+                                     "  # a comment\n  \"$STORE\"]\nRUN <<END\nVOLUME /in-a-script\nEND\nFROM base\nVOLUME /tmp\nEXPOSE 9229 81/tcp\n"}).services["shop"]
+    equal((service["volumes"], service["port"]), (["shop-data:/data", "shop-store:/srv/store"], 81))
+
+
+def a_sqlite_file_that_the_image_names_gets_a_volume() -> None:
+    service = Project({"Dockerfile": 'FROM debian\nWORKDIR /app\nCMD ["server", "-db", "/store/shop.db"]\n'}).services["shop"]
+    equal(service["volumes"], ["shop-data:/store"])
+
+
+def rails_gets_its_key_its_migrations_and_its_storage() -> None:
+    files = {"Dockerfile": DOCKERFILE, "Gemfile": 'gem "rails"\n', "package.json": '{"dependencies": {"a": "1"}}', "Procfile": "web: bin/rails s",
+             "config/database.yml": "default: &default\n  adapter: sqlite3\nproduction:\n  <<: *default\n  database: storage/production.sqlite3\n"}
+    service = Project(files).services["shop"]
+    equal((service["release"], service["volumes"], service["env"]["SECRET_KEY_BASE"]),
+          ("bin/rails db:prepare", ["shop-data:/app/storage"], "secret:shop/secret-key-base"))
+    Project({**files, "config/database.yml": "production:\n  adapter: postgresql\n  pool: <%= 5 %>\n"}).reports("flotilla add postgres")
+    migrating = {"Dockerfile": DOCKERFILE + 'ENTRYPOINT ["bin/docker-entrypoint"]\n', "bin/docker-entrypoint": "./bin/rails db:prepare"}
+    check("release" not in Project({**files, **migrating}).services["shop"], "the database is migrated twice")
+
+
+def laravel_and_dotnet_are_connected() -> None:
+    project = Project({"Dockerfile": DOCKERFILE, "composer.json": '{"require": {"laravel/framework": "^11"}}', ".env.example": "DB_CONNECTION=mysql\nAPP_DEBUG=true\n"})
+    env = project.services["shop"]["env"]
+    equal((env["DB_HOST"], env["DB_PASSWORD"], env["APP_DEBUG"], env["APP_URL"]), ("db", "secret:db-password", "false", "https://shop.example.com"))
+    project.reports("flotilla add mysql", "flotilla secret set shop/app-key", "php artisan migrate --force")
+    project = Project({"Dockerfile": DOCKERFILE, "appsettings.json": '{"ConnectionStrings": {"Redis": "a", /* b */ "Main": "Host=a",}}', "Shop.csproj":
+                       '<Project Sdk="Microsoft.NET.Sdk.Web"><ItemGroup><PackageReference Include="Npgsql.EntityFrameworkCore.PostgreSQL"/></ItemGroup></Project>'})
+    check("Password=${secret:db-password}" in project.services["shop"]["env"]["ConnectionStrings__Main"], project.text)
+    project.reports("flotilla add postgres", "does not migrate its database")
+
+
+def a_dockerfile_keeps_the_migrations_and_the_database_of_python() -> None:
+    service = Project({"Dockerfile": DOCKERFILE, "requirements.txt": "flask\nalembic\npsycopg2", "alembic.ini": "",
+                       "app.py": FLASK + "os.getenv('POSTGRES_PASSWORD')\n"}).services["shop"]
+    equal((service["release"], service["env"]["POSTGRES_PASSWORD"]), ("python3 -m alembic upgrade head", "secret:db-password"))
+
+
+def an_optional_dependency_is_no_evidence() -> None:
+    project = Project({"pyproject.toml": '[project]\ndependencies = ["flask"]\n[project.optional-dependencies]\nserver = ["psycopg2"]\n',
+                       "app.py": FLASK + 'URL = "sqlite:////tmp/bills.db"\n'})
+    check("flotilla add" not in project.report and project.services["shop"]["env"]["SQLITE_FILE"] == "/tmp/bills.db", project.report + project.text)
+    drivers = "<artifactId>postgresql</artifactId>", "<artifactId>mysql-connector-j</artifactId>"
+    for files in spring("spring.datasource.url=jdbc:mysql://localhost/shop", *drivers), spring("", drivers[0] + "<optional>true</optional>", drivers[1]):
+        check("flotilla add mysql" in (report := Project(files).report) and "add postgres" not in report, report)
+    Project(spring("", *drivers)).reports("no setting chooses one")
+
+
+def published_keys_and_development_profiles_are_replaced_or_named() -> None:
+    project = Project(spring("shop.jwt.key=${JWT_SECRET:change-me}\napp.jwt-secret=published\nspring.profiles.active=dev\n"))
+    equal([project.services["shop"]["env"][name] for name in ("JWT_SECRET", "APP_JWTSECRET")], ["secret:shop/jwt-secret", "secret:shop/app-jwtsecret"])
+    project.reports('development setting "spring.profiles.active=dev"')
+    Project({"app.py": FLASK, "defaults.py": 'SECRET_KEY = "change-me"\n'}).reports("has a fixed SECRET_KEY in its code")
+
+
+def what_cannot_be_read_is_named() -> None:
+    Project({"Dockerfile": DOCKERFILE + "VOLUMES /data\n", "Procfile": "worker ./work\n", "compose.yaml": "services: {web: {extends: a}}", "main.zig": ""}).reports(
+        '"VOLUMES" is not an instruction', 'the line "worker ./work"', "compose.yaml is not used, because it uses include, extends", "does not know its framework")
+    Project({"app.py": FLASK, "pyproject.toml": "[project\n"}).reports("pyproject.toml: it is not valid TOML: line 1")
+
+
+def the_tutorials_project_is_one_short_file() -> None:
+    tutorial = pathlib.Path(__file__).resolve().parents[3] / "examples/tutorial"
+    project = Project({name: (tutorial / name).read_text() for name in ("main.py", "requirements.txt")})
+    project.run("add", "postgres")
+    lines = (project.root / "flotilla.yaml").read_text().splitlines()
+    check(len(lines) <= 15, lines)
+    equal(sorted(os.listdir(project.root)), ["flotilla.yaml", "main.py", "requirements.txt"])
+
+
+def a_services_own_lists_extend_those_of_its_preset() -> None:
+    project = Project({"app.py": FLASK})
+    (project.root / "flotilla.yaml").write_text("edition: 2\nname: shop\npreset: python:api\nrun: x\nignore: logs\ninclude: [dist]\nenv: {PYTHONUNBUFFERED: '0'}\n")
+    shutil.copytree(project.root, project.root / "api")
+    service = json.loads(project.run("deploy", "--check", "--json", "--addr", "127.0.0.1:1"))
+    equal((service["dir"], service["include"], service["env"]["PYTHONUNBUFFERED"]), ("api", [".flotilla", "dist"], "0"))
+    check({".env", "logs"} <= set(service["ignore"]) and service["prepare"][0].startswith("cd api && "), service)
+
+
+if __name__ == "__main__":
+    with HOME:
+        sys.exit(run_cases([
+            a_production_file_gives_the_workers_the_volumes_and_the_database, separate_settings_lead_to_the_database,
+            a_server_keeps_its_image_if_a_client_cannot_get_the_password, an_internal_network_stays_internal, a_development_file_gives_only_its_database,
+            a_file_for_production_overrides_the_base_file, the_repositorys_published_image_is_built_instead, no_local_or_published_secret_is_copied,
+            an_override_keeps_the_volumes_and_the_faults_of_the_base_file, a_port_on_loopback_does_not_make_the_entry_point,
+            a_proxy_is_not_bypassed, two_databases_of_one_server_are_not_merged, an_address_with_an_unknown_part_is_demanded,
+            each_volume_of_the_last_stage_gets_a_name, a_sqlite_file_that_the_image_names_gets_a_volume, rails_gets_its_key_its_migrations_and_its_storage,
+            laravel_and_dotnet_are_connected, a_dockerfile_keeps_the_migrations_and_the_database_of_python, an_optional_dependency_is_no_evidence,
+            published_keys_and_development_profiles_are_replaced_or_named, what_cannot_be_read_is_named, the_tutorials_project_is_one_short_file,
+            a_services_own_lists_extend_those_of_its_preset]))
