@@ -2,6 +2,7 @@
 """Lint gate: every source file passes the linters and the type checker of its language.
 
 C: clang-tidy, and in src/ its static analyzer. Python: pyflakes and mypy. JavaScript: ESLint, and in console/ tsc. Shell: ShellCheck.
+Lua: Luacheck.
 
 Files in tools/lint_exempt.txt are exempt from all checks, and files in tools/exempt/CHECK.txt from that check. With
 FLOTILLA_LINT_SINCE=COMMIT, clang-tidy checks only the C files that differ from that commit, or include a header of their own folder
@@ -141,6 +142,10 @@ def shellcheck_jobs(root: pathlib.Path, _cache: pathlib.Path, paths: Paths) -> l
                                 notes_count=True)]
 
 
+def luacheck_jobs(root: pathlib.Path, _cache: pathlib.Path, paths: Paths) -> list[Job]:
+    return [lambda: findings_of(root, ["luacheck", "--config", TOOLS.parent / ".luacheckrc", "--formatter=plain", "--codes", *paths])]
+
+
 @functools.cache
 def install_node_tools(cache: pathlib.Path) -> str:
     """Installs ESLint and TypeScript from npm, since Debian's are too old. Returns "", or the reason why npm cannot be used."""
@@ -176,6 +181,7 @@ CHECKS = {
     "mypy": Check("python", "mypy", mypy_jobs),
     "pyflakes": Check("python", "pyflakes3", pyflakes_jobs),
     "shellcheck": Check("shell", "shellcheck", shellcheck_jobs),
+    "luacheck": Check("lua", "luacheck", luacheck_jobs),
     "eslint": Check("javascript", "node", eslint_jobs),
     "tsc": Check("javascript", "node", tsc_jobs, folder="console"),
     "clang-tidy": Check("c", "clang-tidy", tidy_jobs),

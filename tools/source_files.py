@@ -7,7 +7,7 @@ import re
 import subprocess
 
 EXTENSIONS = {".c": "c", ".h": "c", ".py": "python", ".js": "javascript", ".mjs": "javascript", ".cjs": "javascript",
-              ".sh": "shell", ".bash": "shell"}
+              ".sh": "shell", ".bash": "shell", ".lua": "lua"}
 INTERPRETERS = {"python": "python", "node": "javascript", "nodejs": "javascript", "sh": "shell", "bash": "shell", "dash": "shell"}
 SHEBANG = re.compile(rb"#! *\S*/(?:env +(?:-\S+ +)*)?([a-z]+)[\d.]*(?:\s|$)")
 

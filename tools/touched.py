@@ -98,7 +98,8 @@ def imported(script, folders):
 def subsystem_of(file: str) -> str | None:
     """Returns the subsystem of a source file or of a wire test's file."""
     found = re.match(r"(?:src|tests/wire)/(\w+)/", file)
-    return found.group(1) if found else "app" if file.startswith("console/") else None
+    embedded = {"console/": "app", "templates/rules/": "importer", "templates/presets/": "fleet"}
+    return found.group(1) if found else next((name for folder, name in embedded.items() if file.startswith(folder)), None)
 
 
 def wire_touched(scripts: dict[str, pathlib.Path], files: set[str]) -> list[str]:

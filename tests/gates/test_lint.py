@@ -83,6 +83,13 @@ def new_python_is_typed_and_may_use_exempt_python() -> None:
         expect(gate("lint", root), {"tests/wire/wrong.py": ["arg-type"], "tests/wire/bare": ["no-untyped-def"]})
 
 
+def lua_has_no_globals_no_unused_names_and_no_long_lines() -> None:
+    files = {"a/good.lua": f"return utf8.len('{'x' * 121}')\n", "a/long.lua": f"return utf8.len('{'x' * 122}')\n",
+             "a/bad.lua": "local unused = 1\nleaked = unpack({})\n", "a/broken.lua": "if then\n"}
+    with tree(files) as root:
+        expect(gate("lint", root), {"a/long.lua": ["W631"], "a/bad.lua": ["W211", "W111", "W113"], "a/broken.lua": ["E011"]})
+
+
 def only_named_or_changed_files_are_checked() -> None:
     with tree({"a/one.sh": BAD_SHELL, "ab/two.sh": BAD_SHELL}) as root:
         expect(gate("lint", root, "a"), {"a/one.sh": []})
@@ -140,7 +147,7 @@ def main() -> int:
     if len(sys.argv) == 1:
         return rig.run_cases([scripts_are_found_by_extension_and_shebang_with_and_without_git, a_header_is_checked_even_if_no_c_file_has_changed,
                               new_python_is_typed_and_may_use_exempt_python, only_named_or_changed_files_are_checked,
-                              a_list_of_exempt_files_cannot_grow_or_exchange_a_file])
+                              lua_has_no_globals_no_unused_names_and_no_long_lines, a_list_of_exempt_files_cannot_grow_or_exchange_a_file])
     if trouble := check_lint.install_node_tools(cache()):
         return rig.skip_all(trouble)
     return rig.run_cases([the_javascript_of_this_tree_passes, bad_javascript_is_rejected_everywhere_and_new_console_files_are_typed])
