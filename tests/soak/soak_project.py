@@ -20,8 +20,9 @@ UV = '#!/bin/sh\nwhile [ "$1" != --target ]; do shift; done\ncp -r /usr/lib/pyth
 EDITS = {
     "\n  shop:\n": "\n  shop:\n    scale: 2\n",
     "needs: [db]": "needs: [db, 'queue:shop_MAIL']",
-    "      PYTHONUNBUFFERED: '1'\n": "      PYTHONUNBUFFERED: '1'\n      MAIL_SUBJECT: shop.mail\n      PAYMENT_KEY: secret:payment-key\n",
 }
+VARIABLES = "      MAIL_SUBJECT: shop.mail\n      PAYMENT_KEY: secret:payment-key\n"
+PRESET = "    preset: python\n"
 ADDITIONS = """
   prices:
     run: python3 shop_prices.py
@@ -73,10 +74,13 @@ def generate(world: World, directory: pathlib.Path) -> None:
     world.succeed("add", "postgres", directory="shop")
     text = operator.run("cat", "shop/flotilla.yaml")
     world.database_images = [database_images.write(directory, "postgres", version).reference for version in ("", "99")]
-    for old, new in EDITS.items():
+    # The `init` of a release without presets copies the helpers, and writes "env" itself.
+    has_preset = PRESET in text
+    variables = {PRESET: f"{PRESET}    env:\n{VARIABLES}"} if has_preset else {"\n    env:\n": f"\n    env:\n{VARIABLES}"}
+    for old, new in (EDITS | variables).items():
         check(old in text, f"the generated service file lacks {old!r}")
         text = text.replace(old, new)
-    world.service_file = text + ADDITIONS
+    world.service_file = text + ADDITIONS.replace("  report:\n", "  report:\n" + PRESET * has_preset)
 
 
 def missing_ha_requirement() -> str | None:

@@ -19,6 +19,7 @@ from collections.abc import Iterator
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
 import certificates  # noqa: E402
 import machines  # noqa: E402
+import presets  # noqa: E402
 import rig  # noqa: E402
 from fleet_rig import Fleet, can_isolate  # noqa: E402
 from rig import check, wait_until  # noqa: E402
@@ -179,6 +180,7 @@ def client(request: Request):
 """})
         project.init_and_deploy()
         project.expect("/openapi.json", 200, "/client")
+        presets.write_helpers(project.directory)
         project.run("env", "FLOTILLA_ARCHITECTURES=aarch64", "python3", ".flotilla/prepare.py", "3.13")
         check(any(project.directory.glob(".flotilla/build/vendor/3.13-aarch64/pydantic_core/*313-aarch64*.so")), "no package for aarch64")
 

@@ -102,7 +102,18 @@ def a_django_project_gets_a_driver_and_settings_once() -> None:
     project.run("add", "postgres", "second")
     check("  shareable_volumes" in project.file.read_text(), project.file.read_text())
     check(project.file.read_text().count(" psycopg2-binary") == 1, project.file.read_text())
-    check((project.root / ".flotilla/flotilla_settings.py").read_text().count("urlsplit") == 1, "the settings do not read the URL once")
+    check(not (project.root / ".flotilla").exists(), "the preset's settings were copied")
+
+
+def copied_django_settings_are_extended_once() -> None:
+    project = Project("name: web\nrun: x\ndir: .\nprepare: [python3 .flotilla/prepare.py 3.11 --with gunicorn]\n"
+                      "env: {DJANGO_SETTINGS_MODULE: flotilla_settings, PROJECT_SETTINGS_MODULE: site.settings}\n")
+    settings = project.root / ".flotilla/flotilla_settings.py"
+    settings.parent.mkdir()
+    settings.write_text("DEBUG = False\n")
+    project.run("add", "postgres")
+    project.run("add", "postgres", "second")
+    check(settings.read_text().startswith("DEBUG = False\n") and settings.read_text().count("urlsplit") == 1, settings.read_text())
 
 
 def a_rejected_command_leaves_the_file_unchanged() -> None:
@@ -123,4 +134,5 @@ if __name__ == "__main__":
     sys.exit(rig.run_cases([
         a_file_with_one_service_keeps_its_comments_and_its_environments, needs_is_extended_in_every_style,
         a_later_service_gets_the_variables_and_its_own_values_win, without_a_project_the_names_begin_with_the_service,
-        a_django_project_gets_a_driver_and_settings_once, a_rejected_command_leaves_the_file_unchanged]))
+        a_django_project_gets_a_driver_and_settings_once, copied_django_settings_are_extended_once,
+        a_rejected_command_leaves_the_file_unchanged]))

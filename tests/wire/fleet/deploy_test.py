@@ -2,6 +2,7 @@
 """The commands of the fleet and who may use them, on three real nodes. deploy_test.py PROGRAM [CASE...]."""
 
 import contextlib
+import http.client
 import json
 import os
 import pathlib
@@ -11,6 +12,7 @@ import signal
 import subprocess
 import sys
 import tempfile
+import unittest.mock
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / "lib"))
 from fleet_rig import AT_ONCE, SERVICE, Fleet  # noqa: E402
@@ -195,6 +197,44 @@ def the_file_from_init_deploys() -> None:
     flotilla("remove", "my-site")
 
 
+def a_preset_supplies_its_helpers_only_during_the_build() -> None:
+    """A stand-in for uv installs Debian's Gunicorn, so that no package registry is needed."""
+    source, tools = fleet.root / "sources/visitor", fleet.root / "tools"
+    helpers = source / ".flotilla"
+    source.mkdir(parents=True)
+    tools.mkdir()
+    (tools / "uv").write_text('#!/bin/sh\nwhile [ "$1" != --target ]; do shift; done\nmkdir -p "$2"\n'
+                              'for path in /usr/lib/python3/dist-packages/gunicorn* /usr/lib/python3/dist-packages/pkg_resources '
+                              '/usr/lib/python3/dist-packages/packaging; do [ ! -d $path ] || cp -rL $path "$2"; done\n')
+    (tools / "uv").chmod(0o755)
+    (source / "requirements.txt").write_text("gunicorn\n")
+    (source / "app.py").write_text("def app(environ, start):\n    start('200 OK', [])\n"
+                                   "    return [f\"{environ['REMOTE_ADDR']} {environ.get('HTTP_X_REAL_IP')}\".encode()]\n")
+
+    def deploy(code: int, message: str, **keys: str) -> None:
+        run = "exec python3 -m gunicorn app:app --bind $HOST:$PORT"
+        file = {"edition": 2, "name": "visitor", "preset": "python", "run": run, "route": "/visitor", "rollout": AT_ONCE, **keys}
+        (source / "flotilla.yaml").write_text(json.dumps(file))
+        with unittest.mock.patch.dict(os.environ, PATH=f"{tools}:{os.environ['PATH']}"):
+            flotilla("deploy", source, code=code, says=[message])
+
+    deploy(0, "release 1 is stable")
+    check(not helpers.exists(), "the helpers remain")
+    wait_answer("/visitor", "127.0.0.1 127.0.0.1")
+    with contextlib.closing(http.client.HTTPConnection("127.0.0.1", fleet.any().gateway, 60, ("127.0.0.7", 0))) as visitor:
+        visitor.request("GET", "/visitor", headers={"X-Real-IP": "192.0.2.1"})
+        check((seen := visitor.getresponse().read()) == b"127.0.0.7 127.0.0.7", seen)
+    deploy(1, "found 42", prepare="test -f .flotilla/prepare.py && echo found $((6 * 7)) && false")
+    check(not helpers.exists(), "the helpers remain after a failed build")
+    deploy(1, "expected the preset python", preset="cobol")
+    deploy(1, "below the service file", preset="python:../visitor")
+    helpers.mkdir()
+    (helpers / "prepare.py").write_text("mine")
+    deploy(1, 'has files that "preset" would replace')
+    check([(path.name, path.read_text()) for path in helpers.iterdir()] == [("prepare.py", "mine")], "the user's directory was changed")
+    flotilla("remove", "visitor")
+
+
 def a_rollout_outlives_its_watcher_and_the_node_that_took_the_request():
     flotilla("deploy", service("slow"))
     source, node = service("slow", rollout={**AT_ONCE, "watch": "1h"}), fleet.nodes[2]
@@ -263,6 +303,7 @@ def the_tutorial_service_keeps_working_when_acls_are_enabled():
 CASES = [a_service_is_deployed_routed_changed_taken_back_and_removed, orders_end_when_they_have_been_carried_out,
          a_failure_is_shown_as_text_and_explained, an_instance_that_does_not_get_ready_is_named_with_the_cause,
          a_mistyped_name_gets_a_suggestion, removals_prompt_on_a_terminal_and_report, the_file_from_init_deploys,
+         a_preset_supplies_its_helpers_only_during_the_build,
          a_run_shows_each_task_and_fails_with_any, a_rollout_outlives_its_watcher_and_the_node_that_took_the_request,
          deploying_takes_a_right_of_its_own, the_tutorial_service_keeps_working_when_acls_are_enabled]
 

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""The settings that init writes for Django serve uploaded files. django_media_test.py PROGRAM."""
+"""The settings of the preset django serve uploaded files. django_media_test.py PROGRAM."""
 
 import json
 import os
@@ -10,6 +10,7 @@ import sys
 import tempfile
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / "lib"))
+import presets  # noqa: E402
 from rig import check, run_cases  # noqa: E402
 
 PROGRAM = pathlib.Path(sys.argv[1]).resolve()
@@ -56,6 +57,7 @@ def uploads_are_served_unless_the_project_has_a_view_for_them() -> None:
         write(FILES)
         run(PROGRAM, "init")
         write(UPLOADS, ".flotilla/data/media")
+        presets.write_helpers(root)
         with socket.socket() as closed:
             closed.bind(("127.0.0.1", 0))
             service = json.loads(run(PROGRAM, "deploy", "--check", "--json", "--addr", f"127.0.0.1:{closed.getsockname()[1]}"))

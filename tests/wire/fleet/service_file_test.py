@@ -21,7 +21,7 @@ NODE = ". .flotilla/env.sh && "
 START = '{"scripts": {"start": "node x.js"}}'
 DJANGO = {"manage.py": "    os.environ.setdefault('DJANGO_SETTINGS_MODULE', 'site_1.settings')\n",
           "site_1/wsgi.py": "", "site_1/settings.py": "DATABASES = {'default': {'ENGINE': 'django.db.backends.sqlite3'}}"}
-SPRING = {"pom.xml": "<groupId>org.springframework.boot</groupId>"}
+SPRING = {"pom.xml": "<project><parent><groupId>org.springframework.boot</groupId></parent></project>"}
 
 
 class Node(http.server.BaseHTTPRequestHandler):
@@ -307,9 +307,10 @@ def init_connects_the_services_of_folders_and_go_commands() -> None:
     services = effective(directory)["services"]
     check(set(services) == {"frontend", "cartservice", "admin"} and routes(services) == {"frontend": ["/*"]}, services)
     check(services["frontend"]["env"]["CART_SERVICE_ADDR"] == "${CARTSERVICE_HOST}:${CARTSERVICE_PORT}", services)
-    check(services["cartservice"]["protocol"] == "h2" and (directory / "src/cartservice/.flotilla/prepare.py").exists(), services)
-    run(directory, "add", "postgres", "--for", "admin")
-    check("DATABASE_URL" in (directory / "admin/.flotilla/flotilla_settings.py").read_text(), "Django would not use the database")
+    check(services["cartservice"]["protocol"] == "h2", services)
+    check("preset: python:src/cartservice\n" in (directory / "flotilla.yaml").read_text(), (directory / "flotilla.yaml").read_text())
+    check("Django then uses db" in run(directory, "add", "postgres", "--for", "admin").stdout, "Django would not use the database")
+    check("DATABASE_URL" in effective(directory)["services"]["admin"]["env"] and not list(directory.rglob(".flotilla")), effective(directory))
     commands = initialized({"go.mod": "", **{f"cmd/{name}/a.go": "func main() {}" for name in ("api", "worker", "migrate")}})["services"]
     check(list(commands) == ["api", "worker"] and commands["worker"]["listen"] == "none", commands)
 
@@ -333,9 +334,8 @@ def init_never_overwrites() -> None:
     check("already exists" in run(directory, "init", code=1).stderr, "the error does not name the cause")
     check((directory / "flotilla.yaml").read_text() == "mine", "the file was changed")
     edited = project({**DJANGO, ".flotilla/prepare.py": "mine"})
-    check("kept .flotilla/prepare.py" in run(edited, "init").stderr and (edited / ".flotilla/prepare.py").read_text() == "mine", "not kept")
-    blocked = project({**DJANGO, ".flotilla": ""})
-    check("cannot create" in run(blocked, "init", code=1).stderr and not (blocked / "flotilla.yaml").exists(), "half of the files remain")
+    run(edited, "init")
+    check([(path.name, path.read_text()) for path in (edited / ".flotilla").iterdir()] == [("prepare.py", "mine")], "not kept")
     linked = project({})
     (linked / "flotilla.yaml").symlink_to("elsewhere")
     run(linked, "init", code=1)

@@ -17,9 +17,9 @@ import pebble  # noqa: E402
 import rig  # noqa: E402
 from fleet_rig import signal_shims  # noqa: E402
 from machines import PROGRAM, Machines  # noqa: E402
+from presets import PRESETS  # noqa: E402
 from rig import check, wait_until  # noqa: E402
 
-TEMPLATES = pathlib.Path(__file__).resolve().parents[3] / "templates"
 # Redirects / to /home, whose status is $STATUS. With $BEHIND, only requests through the gateway get that status.
 APPLICATION = """import http.server, os, socket
 class Handler(http.server.BaseHTTPRequestHandler):
@@ -131,9 +131,9 @@ def a_missing_runtime_is_reported_before_the_upload() -> None:
     for name, text in {".flotilla/java.sh": "", "target/app.jar": "org/springframework/boot/loader"}.items():
         (project / name).parent.mkdir(parents=True)
         (project / name).write_text(text)
-    out = deploy("java", 1, {}, dir="java", prepare=f'echo "[$FLOTILLA_RUNTIMES]" && cd java && JAVA_HOME=/absent sh {TEMPLATES}/prepare.sh target classes')
+    out = deploy("java", 1, {}, dir="java", prepare=f'echo "[$FLOTILLA_RUNTIMES]" && cd java && JAVA_HOME=/absent sh {PRESETS}/prepare.sh target classes')
     check("[java=11 node=18 " in out and "needs Java 17, which a node lacks" in out and "packed" not in out, out)
-    out = deploy("python", 1, {}, dir="java", prepare=f"cd java && FLOTILLA_RUNTIMES=python=none {sys.executable} {TEMPLATES}/prepare.py 3.11")
+    out = deploy("python", 1, {}, dir="java", prepare=f"cd java && FLOTILLA_RUNTIMES=python=none {sys.executable} {PRESETS}/prepare.py 3.11")
     check("A node has no python3" in out and "packed" not in out, out)
 
 
