@@ -65,9 +65,10 @@ def create_znodes(node: Node, znodes: dict[str, bytes]) -> None:
     link.connect()
     parents = dict.fromkeys(path[:i] for path in znodes for i in range(1, len(path)) if path[i] == "/")
     requests = [("create", path, znodes.get(path, b""), jute.OPEN, 0) for path in [*parents, *znodes]]
-    for at in range(0, len(requests), 500):
-        link.ask(requests[at:at + 500])
-        errors = {link.hear().error for _ in requests[at:at + 500]}
+    batch = 50  # A node disconnects its clients if a batch delays its reads by 3 s, as 500 can under a sanitizer.
+    for at in range(0, len(requests), batch):
+        link.ask(requests[at:at + batch])
+        errors = {link.hear().error for _ in requests[at:at + batch]}
         check(errors <= {0, -110}, f"errors {errors}")
     link.close()
 
