@@ -1,6 +1,7 @@
 -- Django: its settings, its application and its migrations. python.lua calls these rules.
 local modules = require("modules")
 local re = require("re")
+local text = require("text")
 
 local django = {}
 
@@ -51,7 +52,9 @@ local function describe_data(m)
     m:add_step("If uploaded files are private, remove SERVE_MEDIA from flotilla.yaml")
   end
   m.django.has_sqlite = re.has(m.settings, "sqlite") or not re.has(m.settings, "DATABASES")
-  m.has_own_database, m.needs_volume = m.django.has_sqlite, m.django.has_sqlite or m.django.has_media
+  m.django.has_other_sqlite_file = re.has(m.settings, "SqliteHuey") or m.django.has_sqlite and re.has(m.source, [[sqlite3\.connect\(]])
+  m.has_own_database = m.django.has_sqlite
+  m.needs_volume = m.django.has_sqlite or m.django.has_media or m.django.has_other_sqlite_file
 end
 
 -- Outside of conditions and functions, a variable that is read without a default must exist.
@@ -86,16 +89,29 @@ function django.find_asgi_application(m)
   return has_file and package .. ".asgi:application" or nil
 end
 
+-- Returns the path of manage.py, the module of the settings, and the beginning of a sentence that says where that is
+-- from. A project may leave the name to a variable.
+local function find_settings(m)
+  local manage, settings = m:find(modules.python_dirs(m) .. "manage.py", NAMES_SETTINGS)
+  if manage then
+    return manage, settings, manage .. " names"
+  end
+  manage = m:find(modules.python_dirs(m) .. "manage.py", [[\bexecute_from_command_line\b]])
+  local root = manage and text.dir(manage)
+  local path = manage and m:find(root .. "*/settings{/production,/prod,,/base}.py")
+  return path and manage, path and to_module({ root = root }, path), path and path .. " has"
+end
+
 -- Returns false if the module is not a Django project.
 function django.describe(m)
-  local manage, settings = m:find(modules.python_dirs(m) .. "manage.py", NAMES_SETTINGS)
+  local manage, settings, origin = find_settings(m)
   if not manage then
     return false
   end
   local root = manage:match("^.*/") or m:find("src/*/wsgi.py") and "src/" or ""
   m.django = { manage = manage, settings = settings, root = root, wsgi = "'django.core.wsgi:get_wsgi_application()'" }
   m.description, m.kind = "a Django project", "django"
-  m:why("%s names the settings of Django.", manage)
+  m:why("%s the settings of Django.", origin)
   m.python.path = root ~= "" and root:sub(1, -2) or m.python.path
   find_wsgi(m)
   read_settings(m)

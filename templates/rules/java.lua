@@ -103,6 +103,7 @@ local function describe_quarkus(m)
     .. "quarkus-run.jar"):format(m.java.jars)
   m.command = m.command:gsub("build/libs/", "build/")
   m.include:add("target/quarkus-app", "build/quarkus-app")
+  m:set_env("QUARKUS_HTTP_PROXY_PROXY_ADDRESS_FORWARDING", "true")
   m:why("The build depends on Quarkus.")
   if re.has(m.libraries, "smallrye.health") then
     m.health = "/q/health/ready"

@@ -119,10 +119,11 @@ end
 -- An anonymous volume would end with its instance, so each path that the image declares gets a named one.
 local function add_image_volumes(m)
   local has_sqlite = m.uses_sqlite or not m.database and not m.needs:has("db") and uses_sqlite(m)
-  local paths = Set.new()
-  for _, entry in ipairs(data.texts(m.declared and m.declared.keys, "volumes")) do
-    paths:add(not entry:find(":") and entry or nil)
-    m.volumes:add(entry:find(":") and entry or nil)
+  local declared = m.declared and m.declared.keys
+  local paths = Set.new():extend(data.texts(declared, "container", "volumes"))
+  m.volumes:extend(data.texts(declared, "volumes"))
+  if #paths > 0 then
+    declared.container.volumes = nil
   end
   m.data_paths:extend(m.database and {} or find_declared_sqlite_directories(m))
   if has_sqlite and #m.volumes + #m.image.volumes + #m.data_paths == 0 then

@@ -12,7 +12,8 @@ import tempfile
 from typing import Any
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / "lib"))
-from rig import check, equal, run_cases  # noqa: E402
+from assertions import equal  # noqa: E402
+from rig import check, run_cases  # noqa: E402
 
 PROGRAM = pathlib.Path(sys.argv[1]).resolve()
 HOME = tempfile.TemporaryDirectory()
@@ -66,7 +67,7 @@ volumes: {uploads: }
 """})
     equal(set(project.services), {"shop", "worker", "db"})
     web, worker = project.services["shop"], project.services["worker"]
-    equal((web["route"], web["volumes"], worker.get("route", [])), (["shop.example.com"], ["shop-uploads:/app/uploads"], []))
+    equal((web["route"], web["volumes"], worker.get("route", [])), (["shop.example.com/*"], ["shop-uploads:/app/uploads"], []))
     equal(worker["container"]["args"], ["./server", "work", "all queues"])
     for service in web, worker:
         equal((service["env"]["SHOP_DSN"], service["env"]["JWT_SECRET"]), (f"postgres://{POSTGRES_LOGIN}?sslmode=disable", "secret:shop/jwt-secret"))
@@ -239,6 +240,14 @@ def published_keys_and_development_profiles_are_replaced_or_named() -> None:
     Project({"app.py": FLASK, "defaults.py": 'SECRET_KEY = "change-me"\n'}).reports("has a fixed SECRET_KEY in its code")
 
 
+def django_is_found_although_manage_py_names_no_settings() -> None:
+    project = Project({"manage.py": "execute_from_command_line(sys.argv)", "requirements.txt": "django\npsycopg2", "web/settings/__init__.py": "",
+                       "web/settings/base.py": "DATABASES = {'PASSWORD': os.getenv('DB_PASSWORD')}\nHUEY = 'huey.SqliteHuey'"})
+    env = project.services["shop"]["env"]
+    equal((env["PROJECT_SETTINGS_MODULE"], env["SQLITE_DIRECTORY"], env["DB_PASSWORD"]), ("web.settings.base", ".flotilla/data", "from:DATABASE_URL.password"))
+    check("unencrypted" not in project.run("deploy", "--check", "--addr", "127.0.0.1:1"), "a reference is taken for a password")
+
+
 def what_cannot_be_read_is_named() -> None:
     Project({"Dockerfile": DOCKERFILE + "VOLUMES /data\n", "Procfile": "worker ./work\n", "compose.yaml": "services: {web: {extends: a}}", "main.zig": ""}).reports(
         '"VOLUMES" is not an instruction', 'the line "worker ./work"', "compose.yaml is not used, because it uses include, extends", "does not know its framework")
@@ -274,4 +283,4 @@ if __name__ == "__main__":
             each_volume_of_the_last_stage_gets_a_name, a_sqlite_file_that_the_image_names_gets_a_volume, rails_gets_its_key_its_migrations_and_its_storage,
             laravel_and_dotnet_are_connected, a_dockerfile_keeps_the_migrations_and_the_database_of_python, an_optional_dependency_is_no_evidence,
             published_keys_and_development_profiles_are_replaced_or_named, what_cannot_be_read_is_named, the_tutorials_project_is_one_short_file,
-            a_services_own_lists_extend_those_of_its_preset]))
+            django_is_found_although_manage_py_names_no_settings, a_services_own_lists_extend_those_of_its_preset]))

@@ -72,11 +72,19 @@ static bool is_absolute_path(struct bytes value)
     return word_len > 1 && word_len == bytes_find(rest, '/');
 }
 
+/* The presets for Python replace these values when a program starts. */
+static bool is_derived_value(struct bytes value)
+{
+    return bytes_eq_str(value, "from:DATABASE_URL.password") ||
+           bytes_eq_str(value, "from:REDIS_URL.password") || bytes_eq_str(value, "from:SECRET_KEY");
+}
+
 static void add_password(struct bytes value, struct found_passwords *found)
 {
     struct buf *list = found->to_mask;
     if (value.len == 0 || is_switch(value) || is_variable_reference(value) ||
-        is_absolute_path(value) || bytes_has_prefix(value, MANIFEST_SECRET)) {
+        is_absolute_path(value) || bytes_has_prefix(value, MANIFEST_SECRET) ||
+        is_derived_value(value)) {
         return;
     }
     found->has_password |= !secret_text_needs_expansion(value);
