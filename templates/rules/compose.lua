@@ -258,7 +258,7 @@ local function take_variables(m, modules)
   end
   m.declared.service.environment = plain
   for _, entry in ipairs(data.list(m.declared.service, "env_file")) do
-    m:add_step('%s has variables in %s, which is not read: add those for production under "env"', m.name,
+    m:add_step('Compose gives %s the variables of %s: add those that production needs under "env"', m.name,
       data.text(entry, "path") or data.text(entry) or "a file")
   end
   m.declared.service.env_file = nil

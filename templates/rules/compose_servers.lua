@@ -1,3 +1,5 @@
+-- Takes the settings for data from a Compose file whose services are not used.
+--
 -- "flotilla add" chooses its own names and passwords, so a host in the code gets the server that Compose defines for it.
 local data = require("data")
 local re = require("re")
@@ -60,10 +62,20 @@ local function connect(m, name, service, file)
   end
 end
 
+-- The application's own entry shows which variable moves its SQLite file to a volume.
+local function move_sqlite_file(m, service)
+  for name, value in data.entries(service.build and m.image and m.is_top and service.environment) do
+    if re.has(value, [[^(?:sqlite3?:///)?/(?:[\w.-]+/)+[\w.-]+\.(?:db3?|sqlite3?)$]]) then
+      m:provide(name, value)
+    end
+  end
+end
+
 function compose_servers.apply(project)
   project:each(function(m)
     for name, service in data.entries(project.compose_services) do
       connect(m, name, service, project.compose_file)
+      move_sqlite_file(m, service)
     end
   end, function(m) return m.is_service and not m.site end)
 end

@@ -71,6 +71,9 @@ local function choose_program(m)
     return declared.program
   elseif configured and (#possible > 0 or m:find("prisma/schema.prisma")) then
     return configured
+  elseif m.go and #possible > 0 and re.has(m.libraries, "sqlite") and not re.has(m.source, [[DATABASE_URL|DB_HOST|_DSN\b]]) then
+    m:add_step("%s also has a driver for %s: if you configure it to use that, add it with flotilla add", m.name, possible[1])
+    return nil
   elseif possible:has("postgres") and #possible > 1 then
     m:add_step("%s has drivers for %s, and no setting chooses one: add the one that it needs with flotilla add", m.name,
       table.concat(possible, " and "))

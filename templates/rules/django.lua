@@ -53,6 +53,9 @@ local function describe_data(m)
   end
   m.django.has_sqlite = re.has(m.settings, "sqlite") or not re.has(m.settings, "DATABASES")
   m.django.has_other_sqlite_file = re.has(m.settings, "SqliteHuey") or m.django.has_sqlite and re.has(m.source, [[sqlite3\.connect\(]])
+  -- Git ignores a directory for data, so the release would lack it.
+  local dir = re.match(m.settings, [=[\bBASE_DIR *[,/] *["'](data|var)["'/]]=])
+  m.data_dir = dir and not m:find(dir .. "/*") and m.django.root == "" and dir or nil
   m.has_own_database = m.django.has_sqlite
   m.needs_volume = m.django.has_sqlite or m.django.has_media or m.django.has_other_sqlite_file
 end

@@ -154,6 +154,13 @@ local function describe(m)
   m.image = reader.read(m, m.dockerfile, m.declared and data.text(m.declared.service, "build", "target"))
   forget_process(m)
   describe_build(m, m.image.text)
+  -- Compose does nothing about a failing check, so its copy is often outdated. A worker needs its own.
+  if m.image.has_probe and not m.process and data.get(m.declared and m.declared.keys, "health", "ready") then
+    m.declared.keys.health.ready = nil
+  end
+  if re.has(m.image.text, [[--mount=[^ ]*\b(?:target|dst|destination)=[^/$"]+]]) then
+    m:add_step("If you build with the buildah of Debian 12, make the target of each --mount in %s an absolute path", m.dockerfile)
+  end
   local port = m.declared and m.declared.keys.port or find_port(m)
   m.port = type(port) == "string" and port or nil
   if not port and not m.is_top and not m.kind and not m.declared

@@ -41,6 +41,7 @@ end
 
 local function begin_stage(base, parent, arguments)
   local stage = { base = parent and parent.base or base, workdir = parent and parent.workdir, variables = {}, env = {},
+    has_probe = parent and parent.has_probe,
     command = parent and parent.command or "", entrypoint = parent and parent.entrypoint or "",
     ports = Set.new():extend(parent and parent.ports or {}), volumes = Set.new():extend(parent and parent.volumes or {}) }
   for name, value in pairs(arguments.variables) do
@@ -78,6 +79,8 @@ local function apply(stage, name, arguments)
       stage.ports:add(not DEBUGGER_PORTS:has(port) and port or nil)
       stage.has_unknown_port = stage.has_unknown_port or word:find("$", 1, true) ~= nil
     end
+  elseif name == "HEALTHCHECK" then
+    stage.has_probe = words[1] ~= "NONE"
   elseif name == "CMD" or name == "ENTRYPOINT" then
     stage[name == "CMD" and "command" or "entrypoint"] = table.concat(words, " ")
   end

@@ -210,6 +210,11 @@ local function choose_arguments(m)
     m.go.arguments = " --port $PORT"
     m:why('%s defines the flag "port".', path)
   end
+  local file, flag = m:find(m.go.package .. "/*.go", [[\.String(?:Var)?P?\((?:&[A-Za-z.]+, *)?"(addr|listen|bind)",.*"[\w.]*:\d+"]])
+  if file and m.go.arguments == "" then
+    m.go.arguments = " --" .. flag .. " $HOST:$PORT"
+    m:why('%s defines the flag "%s".', file, flag)
+  end
 end
 
 -- A gRPC server often has a second port for metrics and probes.
@@ -255,6 +260,18 @@ local function find_probe_and_metrics(m)
   end
 end
 
+-- Returns the variable that gives the build the tags of the project's Makefile, such as those for SQLite's extensions.
+local function find_build_tags(m)
+  local makefile = re.replace(m:read_all("{Makefile,makefile}"), [[^#.*|.*\bgo (?:test|run|vet)\b.*]], "")
+  local listed = re.match(makefile, [[^(?:GO_?|BUILD_?)TAGS *[:?]?= *"?([\w, ]+)"?$]])
+    or re.match(makefile, [=[\bgo build .*-tags[ =]["']([\w, ]+)["']]=]) or re.match(makefile, [[\bgo build .*-tags[ =]([\w,]+)]])
+  if not listed or re.has(listed, [[\b(?:dev|debug|test|integration)\b]]) then
+    return ""
+  end
+  m:why("The Makefile builds it with the tags %s.", text.trim(listed))
+  return "GOFLAGS=-tags=" .. text.trim(listed):gsub("[ ,]+", ",") .. " "
+end
+
 local function describe(m)
   local package = m.go.package
   m.description, m.kind, m.source = "a Go project", "go", read_command(m, package)
@@ -281,7 +298,7 @@ local function describe(m)
     end
   end
   m.command = ".flotilla/build/server-$(uname -m)" .. m.go.arguments
-  m.bundle:add(("%s%sgo run .flotilla/prepare.go %s%s"):format(m.cd, m.go.cgo, package, m.protocol and " grpc" or ""))
+  m.bundle:add(("%s%sgo run .flotilla/prepare.go %s%s"):format(m.cd, m.go.cgo .. find_build_tags(m), package, m.protocol and " grpc" or ""))
   if not host.has_program("go") then
     m:add_step("Install Go on this machine, where the project is built")
   end

@@ -120,6 +120,11 @@ function keys.warn_of_public_service(m)
     m:add_step("%s has a fixed %s in its code, with which anyone who has the repository can forge logins: unless "
       .. 'production overrides it, read it from a variable, and list a secret for that in "generate_secrets"', m.name, key)
   end
+  local readme = #m.routes > 0 and m:find("{README,readme}{.md,.rst,}",
+    [=[[Dd]efault (?:admin |user |username(?:/| and ))?(?:credentials|password|login)|\badmin`? ?[/:] ?`?admin|[Pp]assword[*:` ]+admin]=])
+  if readme then
+    m:add_step("%s names a default login, with which anyone could sign in to %s: change it before others find the site", readme, m.name)
+  end
   if setting then
     m:add_step('%s would be public with the development setting "%s": change that before you deploy', m.name, setting)
   end

@@ -156,6 +156,12 @@ end
 
 -- The user stores the other required values.
 local function list_unknown_variables(m)
+  for name, value in data.entries(not m.is_worker and m.example) do
+    if re.has(name, "^(?:(?:PUBLIC_BASE|BASE|APP|SITE|PUBLIC)_URL|(?:DEFAULT_|APP_|SITE_)DOMAIN)$") and not m.provided:has(name)
+      and re.has(value, [[^(?:https?://)?(?:localhost|127\.0\.0\.1)(?::\d+)?$]]) and #m.project.names == 1 then
+      m.address_variables:add(name)
+    end
+  end
   m.provided:add("PORT", "HOST", "HOSTNAME", "HOME", "PATH", "NODE_ENV", "DATABASE_URL", "REDIS_URL"):extend(m.address_variables)
   for name in pairs(m.image and m.image.env or {}) do
     m.provided:add(name)

@@ -60,7 +60,7 @@ end
 local function set_public_address(m)
   local function set(name, slash)
     if m.project:public_host() then
-      m:set_env(name, "https://" .. m.project:public_host() .. slash)
+      m:set_env(name, (name:find("DOMAIN$") and "" or "https://") .. m.project:public_host() .. slash)
       m:why("It reads %s, which gets its public address.", name)
     else
       m:add_step('Set %s under "env" to the public address of %s', name, m.name)

@@ -93,7 +93,8 @@ function KINDS.django(m)
     "ASGI_APPLICATION", m.python.application or false,
     "SQLITE_DIRECTORY", m.django.has_other_sqlite_file and ".flotilla/data",
     "SERVE_MEDIA", m.django.has_uploads and "1",
-  }), { "shareable_volumes", m.needs_volume and Set.new(own_volume(m)) or nil, is_disabled = m.django.has_sqlite,
+  }), { "shareable_volumes", m.needs_volume and not m.data_dir and not m.django.has_other_sqlite_file
+    and Set.new(own_volume(m)) or nil, is_disabled = m.django.has_sqlite,
     comment = "Without SQLite, the old and the new release can share the volume, so an update has no pause." })
 end
 

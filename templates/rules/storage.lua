@@ -154,7 +154,7 @@ local function add_image_volumes(m)
 end
 
 local function add_volume(m)
-  local volume = volume_name(m, "data")
+  local volume = volume_name(m, m.kind == "django" and "files" or "data")
   -- sitecustomize.py moves the SQLite files of Python's frameworks, whose paths are often computed.
   local has_sqlite = m.kind ~= "python" and m.kind ~= "django" and not m.data_dir and uses_sqlite(m)
   local paths = has_sqlite and m.command and m.kind ~= "next" and find_sqlite_paths(m) or {}

@@ -242,10 +242,34 @@ def published_keys_and_development_profiles_are_replaced_or_named() -> None:
 
 def django_is_found_although_manage_py_names_no_settings() -> None:
     project = Project({"manage.py": "execute_from_command_line(sys.argv)", "requirements.txt": "django\npsycopg2", "web/settings/__init__.py": "",
-                       "web/settings/base.py": "DATABASES = {'PASSWORD': os.getenv('DB_PASSWORD')}\nHUEY = 'huey.SqliteHuey'"})
+                       "web/settings/base.py": "DATABASES = {'PASSWORD': os.getenv('DB_PASSWORD')}\nHUEY = 'huey.SqliteHuey', BASE_DIR / 'data'"})
     env = project.services["shop"]["env"]
     equal((env["PROJECT_SETTINGS_MODULE"], env["SQLITE_DIRECTORY"], env["DB_PASSWORD"]), ("web.settings.base", ".flotilla/data", "from:DATABASE_URL.password"))
+    equal(project.services["shop"]["volumes"], ["shop-files:data", "shop-data:.flotilla/data"])
     check("unencrypted" not in project.run("deploy", "--check", "--addr", "127.0.0.1:1"), "a reference is taken for a password")
+
+
+def go_gets_the_tags_of_its_makefile_and_its_address() -> None:
+    service = Project({"go.mod": "module shop", "Makefile": "GO_TAGS = sqlite_fts5 netgo\n",
+                       "main.go": 'package main\nfunc main() {\n\tflag.StringVar(&addr, "addr", "127.0.0.1:7070", "")\n}\n'}).services["shop"]
+    check(service["prepare"][0].startswith("GOFLAGS=-tags=sqlite_fts5,netgo ") and service["run"].endswith(" --addr $HOST:$PORT"), service)
+
+
+def the_example_and_the_readme_show_the_address_and_a_default_login() -> None:
+    project = Project({"app.py": FLASK, ".env.example": "DEFAULT_DOMAIN=localhost:3000\nBASE_URL=http://localhost\n", "README.md": "Sign in as admin/admin."})
+    equal([project.services["shop"]["env"][name] for name in ("DEFAULT_DOMAIN", "BASE_URL")], ["shop.example.com", "https://shop.example.com"])
+    project.reports("README.md names a default login")
+
+
+def a_development_file_shows_where_the_sqlite_file_goes() -> None:
+    service = Project({"Dockerfile": DOCKERFILE, "compose.yaml": "services: {app: {build: ., volumes: ['.:/app'], environment: [DB=sqlite:////db/a.sqlite]}}"}).services["shop"]
+    equal((service["env"]["DB"], service["volumes"]), ("sqlite:////db/a.sqlite", ["shop-data:/db"]))
+
+
+def the_probe_of_the_dockerfile_comes_first() -> None:
+    compose = "services: {app: {build: ., healthcheck: {test: wget outdated}}}"
+    check("outdated" in Project({"Dockerfile": DOCKERFILE, "compose.yaml": compose}).text, "the only probe is lost")
+    check("outdated" not in Project({"Dockerfile": DOCKERFILE + "HEALTHCHECK CMD true\n", "compose.yaml": compose}).text, "the image's probe is replaced")
 
 
 def what_cannot_be_read_is_named() -> None:
@@ -283,4 +307,6 @@ if __name__ == "__main__":
             each_volume_of_the_last_stage_gets_a_name, a_sqlite_file_that_the_image_names_gets_a_volume, rails_gets_its_key_its_migrations_and_its_storage,
             laravel_and_dotnet_are_connected, a_dockerfile_keeps_the_migrations_and_the_database_of_python, an_optional_dependency_is_no_evidence,
             published_keys_and_development_profiles_are_replaced_or_named, what_cannot_be_read_is_named, the_tutorials_project_is_one_short_file,
+            go_gets_the_tags_of_its_makefile_and_its_address, the_example_and_the_readme_show_the_address_and_a_default_login,
+            a_development_file_shows_where_the_sqlite_file_goes, the_probe_of_the_dockerfile_comes_first,
             django_is_found_although_manage_py_names_no_settings, a_services_own_lists_extend_those_of_its_preset]))
