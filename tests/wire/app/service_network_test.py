@@ -415,7 +415,7 @@ def a_program_that_is_not_deployed_responds_in_the_tunnel_after_a_flush() -> Non
     first, second, _ = site.machines
     command = second.command("python3", "-c", RESPOND_LATER, 5432)
     with nothing_leaves_in_clear_text(), subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as program:
-        equal(first_line(program), "listening")
+        equal(first_line(program), "5432")
         with python_in_web(READ_LINE, second.public, 5432) as client:
             equal(first_line(client), "connected")
             with table_stays_missing(second):
