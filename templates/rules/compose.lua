@@ -1,7 +1,6 @@
 -- Takes the services from a production Compose file. Of a file for development, only the databases count.
 local compose_databases = require("compose_databases")
 local data = require("data")
-local databases = require("databases")
 local host = require("host")
 local keys = require("keys")
 local re = require("re")
@@ -132,17 +131,6 @@ local function leave_out_tools(project, model, profiles)
   end
 end
 
--- The first server of each kind gets the name that "flotilla add" would give it.
-local function declare_databases(project, model)
-  for name, service in data.entries(model.services) do
-    local server = compose_databases.recognize(name, service)
-    local own_name = server and databases.PROGRAMS[server.program].name
-    if server and not project.declared_databases[own_name] and (name == own_name or not model.services[own_name]) then
-      project.declared_databases[own_name] = server
-    end
-  end
-end
-
 -- Gives each service a module. Further services of one image are its workers, and share its keys and its migration.
 local function add_modules(project, model, published)
   local modules, owners = {}, {}
@@ -175,43 +163,6 @@ local function add_modules(project, model, published)
     end
   end
   return modules
-end
-
--- A server keeps its image unless all of its clients can be given the new password, and use the same database.
-local function replace_server(project, model, modules, server)
-  local rewrites, database_names = {}, Set.new()
-  for name, m in pairs(modules) do
-    local service = m.declared.service
-    local changes, has_password = compose_databases.rewrite(server, service.environment, database_names)
-    local is_named = data.keys(changes)[1] ~= nil
-    local has_driver = re.has(m.libraries, databases.PROGRAMS[server.program].driver)
-    if name ~= server.host and (is_named or has_driver or data.get(service, "depends_on", server.host)) then
-      local can_connect = service.env_file and server.program ~= "redis" or databases.can_connect(m, server.program)
-      if not has_password and (is_named and not m.spring or not can_connect) then
-        return false
-      end
-      rewrites[m] = changes
-    end
-  end
-  if not next(rewrites) or #database_names > 1 then
-    return false
-  end
-  if model.services[server.host].volumes then
-    project.notes:add(("The database of %s starts empty. To copy data into it, use: flotilla backups load"):format(server.host))
-  end
-  modules[server.host].declared, modules[server.host], model.services[server.host] = nil, nil, nil
-  project:each(function(m)
-    databases.use(m, server.program)
-    m.declared.database = server.program ~= "redis" and not data.keys(rewrites[m])[1] and server.program or m.declared.database
-    for variable, value in data.entries(rewrites[m]) do
-      m.declared.service.environment[variable] = nil
-      if re.has(variable, "^(?:DB|REDIS)_HOST$") then
-        databases.provide(m, variable, server.program, "host")
-      end
-      m:provide(variable, value)
-    end
-  end, function(m) return rewrites[m] end)
-  return true
 end
 
 -- True if the value is the password of a server that keeps its image, or an address of another service of the file.
@@ -370,7 +321,7 @@ local function take_services(project, model, published)
   local modules = add_modules(project, model, published)
   for _, name in ipairs({ "db", "redis" }) do
     local server = project.declared_databases[name]
-    if server and not replace_server(project, model, modules, server) then
+    if server and not compose_databases.replace_server(project, model, modules, server) then
       project.declared_databases[name] = nil
     end
   end
@@ -451,7 +402,7 @@ function compose.apply(project)
   end
   leave_out_tools(project, model, top.example.COMPOSE_PROFILES or "")
   build_own_images(top, model)
-  declare_databases(project, model)
+  project.declared_databases = compose_databases.declare(model)
   local obstacle = find_obstacle(project, model)
   if obstacle then
     project.compose_services = model.services

@@ -2,6 +2,7 @@
 local data = require("data")
 local databases = require("databases")
 local re = require("re")
+local Set = require("set")
 
 local compose_databases = {}
 
@@ -9,7 +10,7 @@ local DSN_PARTS = { host = "host", server = "host", port = "port", user = "user"
   uid = "user", password = "inner_password", pwd = "inner_password", database = "name", dbname = "name" }
 
 -- Returns a description of the server if a recipe can replace its image.
-function compose_databases.recognize(host, service)
+local function recognize(host, service)
   local program, tag = re.match(data.text(service, "image"),
     [[^(?:docker\.io/)?(?:library/)?(postgres|mysql|mariadb|redis)(?::([^@]*))?(?:@.*)?$]])
   if not program or service.build or re.has(data.flatten(service, "volumes"), "initdb") then
@@ -19,6 +20,19 @@ function compose_databases.recognize(host, service)
   local major, minor = (number or "99"):match("(%d+)%.?(%d*)")
   local is_supported = tonumber(major .. "." .. (#minor == 1 and minor or "9")) >= databases.PROGRAMS[program].oldest
   return { host = host, program = program, version = number and is_supported and number or databases.PROGRAMS[program].version }
+end
+
+-- Returns the first server of each kind, by the name that "flotilla add" would give it.
+function compose_databases.declare(model)
+  local servers = {}
+  for name, service in data.entries(model.services) do
+    local server = recognize(name, service)
+    local own_name = server and databases.PROGRAMS[server.program].name
+    if server and not servers[own_name] and (name == own_name or not model.services[own_name]) then
+      servers[own_name] = server
+    end
+  end
+  return servers
 end
 
 -- Returns the value with the server's new address and login, if it is a URL or a connection string for that server.
@@ -69,6 +83,56 @@ function compose_databases.rewrite(server, env, databases_used)
     end
   end
   return changes, has_password
+end
+
+-- Returns the changed variables of each client of the server. The result is nil and a reason unless all clients can be
+-- given the new password, and use the same database. `modules` has what the rules know of each service's source code.
+local function plan_clients(model, modules, server)
+  local rewrites, database_names = data.new_map(), Set.new()
+  for name, service in data.entries(model.services) do
+    local m = modules[name]
+    local changes, has_password = compose_databases.rewrite(server, service.environment, database_names)
+    local is_named = data.keys(changes)[1] ~= nil
+    local has_driver = m and re.has(m.libraries, databases.PROGRAMS[server.program].driver)
+    if name ~= server.host and (is_named or has_driver or data.get(service, "depends_on", server.host)) then
+      local can_connect = m and (service.env_file and server.program ~= "redis" or databases.can_connect(m, server.program))
+      if not has_password and (not can_connect or is_named and not m.spring) then
+        return nil, ("no variable of %s can take the new password"):format(name)
+      end
+      data.put(rewrites, name, changes)
+    end
+  end
+  if #database_names > 1 then
+    return nil, "its clients use several databases"
+  end
+  return data.keys(rewrites)[1] and rewrites, "no variable of another service names it"
+end
+
+-- For "flotilla init". Returns false if the server keeps its image.
+function compose_databases.replace_server(project, model, modules, server)
+  local rewrites, changes_of = plan_clients(model, modules, server), {}
+  if not rewrites then
+    return false
+  end
+  if model.services[server.host].volumes then
+    project.notes:add(("The database of %s starts empty. To copy data into it, use: flotilla backups load"):format(server.host))
+  end
+  for name, changes in data.entries(rewrites) do
+    changes_of[modules[name]] = changes
+  end
+  modules[server.host].declared, modules[server.host], model.services[server.host] = nil, nil, nil
+  project:each(function(m)
+    databases.use(m, server.program)
+    m.declared.database = server.program ~= "redis" and not data.keys(changes_of[m])[1] and server.program or m.declared.database
+    for variable, value in data.entries(changes_of[m]) do
+      m.declared.service.environment[variable] = nil
+      if re.has(variable, "^(?:DB|REDIS)_HOST$") then
+        databases.provide(m, variable, server.program, "host")
+      end
+      m:provide(variable, value)
+    end
+  end, function(m) return changes_of[m] end)
+  return true
 end
 
 return compose_databases
