@@ -59,6 +59,7 @@ C_NAME = re.compile(r"^#include.*|(?:(?P<member>\.|->|\bAT\()|(?P<tag>\b(?:struc
 PAGES = ("*.md", "docs/**/*.md", "console/*.md", "demo/*.md", "examples/*/*.md", "src/*/*.md")
 MARKDOWN_CODE = re.compile(r"^```.*?^```|`[^`\n]+`|\]\([^)\s]+\)", re.DOTALL | re.MULTILINE)
 SCRIPT_TOKEN = re.compile(r"""/\*.*?\*/|//[^\n]*|(?P<text>"(?:\\.|[^"\\\n])*"|'(?:\\.|[^'\\\n])*'|`(?:\\.|[^`\\])*`)""", re.DOTALL)
+LUA_TOKEN = re.compile(r"""--\[(=*)\[.*?\]\1\]|--[^\n]*|(?P<text>"(?:\\.|[^"\\\n])*"|'(?:\\.|[^'\\\n])*'|\[(=*)\[.*?\]\3\])""", re.DOTALL)
 
 
 def literals(source: str, token: re.Pattern) -> Iterator[tuple[int, str]]:
@@ -73,7 +74,8 @@ def texts(root: pathlib.Path) -> Iterator[tuple[pathlib.Path, str, list[tuple[in
     for path in sorted(path for pattern in PAGES for path in root.glob(pattern)):
         source = path.read_text()
         yield path, source, [(0, MARKDOWN_CODE.sub(lambda code: "_" * len(code.group()), source))]
-    for paths, token in ((c_files(root, ("src",)), TOKEN), (sorted((root / "console").rglob("*.js")), SCRIPT_TOKEN)):
+    for paths, token in ((c_files(root, ("src",)), TOKEN), (sorted((root / "console").rglob("*.js")), SCRIPT_TOKEN),
+                         (sorted(root.glob("templates/rules/*.lua")), LUA_TOKEN)):
         for path in paths:
             source = path.read_text()
             yield path, source, list(literals(source, token))

@@ -244,6 +244,8 @@ CASES = {
         ("only_the_names_of_exempt_files_are_kept",
          {**core_file("void f(struct web_ask *request);\nvoid g(struct web_ask *ask);\n"), "src/core/raft/old.c": "struct web_ask *ask;\n",
           "tools/lint_exempt.txt": "src/core/raft old.c\n"}, 'raft.c:6: ask has the retired word "ask": use request\nterms: 1 offences'),
+        ("retired_term_in_a_rule_is_refused", {"templates/rules/a.lua": "-- It's a door.\nf([[\"]], 'Run it anew')\n"},
+         'a.lua:2: "anew" is a retired term: write "again"\nterms: 1 offences'),
         ("retired_term_in_the_console_is_refused", {"console/a.js": 'h("th", "Doors");\n'}, 'console/a.js:1: "Doors"'),
     ],
     "translations": [
