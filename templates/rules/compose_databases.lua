@@ -85,16 +85,32 @@ function compose_databases.rewrite(server, env, databases_used)
   return changes, has_password
 end
 
+-- Returns how a service uses the server, if no change of a variable can follow that use, and otherwise nil.
+local function find_fixed_use(server, definition, service)
+  for _, mount in ipairs(data.list(service, "volumes")) do
+    for _, own in ipairs(data.list(definition, "volumes")) do
+      if data.text(own, "source") and data.text(own, "source") == data.text(mount, "source") and not own.read_only then
+        return "mounts its data"
+      end
+    end
+  end
+  local command = data.flatten(service, "command") .. data.flatten(service, "entrypoint")
+  return re.has(command, "(?:@|redis://)" .. re.quote(server.host) .. [[(?:[:/"' ]|$)]]) and "has its URL in a command" or nil
+end
+
 -- Returns the changed variables of each client of the server. The result is nil and a reason unless all clients can be
 -- given the new password, and use the same database. `modules` has what the rules know of each service's source code.
-local function plan_clients(model, modules, server)
+function compose_databases.plan_clients(model, modules, server)
   local rewrites, database_names = data.new_map(), Set.new()
   for name, service in data.entries(model.services) do
     local m = modules[name]
     local changes, has_password = compose_databases.rewrite(server, service.environment, database_names)
     local is_named = data.keys(changes)[1] ~= nil
     local has_driver = m and re.has(m.libraries, databases.PROGRAMS[server.program].driver)
-    if name ~= server.host and (is_named or has_driver or data.get(service, "depends_on", server.host)) then
+    local fixed_use = name ~= server.host and find_fixed_use(server, model.services[server.host], service)
+    if fixed_use then
+      return nil, name .. " " .. fixed_use
+    elseif name ~= server.host and (is_named or has_driver or data.get(service, "depends_on", server.host)) then
       local can_connect = m and (service.env_file and server.program ~= "redis" or databases.can_connect(m, server.program))
       if not has_password and (not can_connect or is_named and not m.spring) then
         return nil, ("no variable of %s can take the new password"):format(name)
@@ -110,7 +126,7 @@ end
 
 -- For "flotilla init". Returns false if the server keeps its image.
 function compose_databases.replace_server(project, model, modules, server)
-  local rewrites, changes_of = plan_clients(model, modules, server), {}
+  local rewrites, changes_of = compose_databases.plan_clients(model, modules, server), {}
   if not rewrites then
     return false
   end

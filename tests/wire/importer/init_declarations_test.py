@@ -278,6 +278,25 @@ def what_cannot_be_read_is_named() -> None:
     Project({"app.py": FLASK, "pyproject.toml": "[project\n"}).reports("pyproject.toml: it is not valid TOML: line 1")
 
 
+def the_import_replaces_a_database_only_on_request() -> None:
+    project = Project({"app.py": FLASK})
+    web: dict[str, Any] = {"image": "web", "environment": {"UNSET": None, "DATABASE_URL": "postgres://shop:hunter22@pg/shop"}}
+    server = {"image": "postgres:16-alpine", "environment": {"POSTGRES_PASSWORD": "hunter22"}, "networks": {"back": None}}
+
+    def run_import(*flags: str) -> str:
+        config = {"name": "shop", "services": {"web": web, "pg": server}, "networks": {"back": {"internal": True}}}
+        (project.root / "config.json").write_text(json.dumps(config))
+        return project.run("import", "compose", "config.json", "--dry-run", *flags)
+
+    text = run_import("--replace", "all")
+    check("image: postgres:16-alpine" in text and "import with --replace pg" in text, text)
+    text = run_import("--replace", "pg")
+    check("  db:\n    database: postgres:16\n    aliases: [pg]\n    container: {internal: true}\n" in text, text)
+    check(f"postgres://{POSTGRES_LOGIN}" in text and "after: [db]" in text and "hunter22" not in text, text)
+    web["command"] = ["serve", "postgres://shop:hunter22@pg/shop"]
+    check("--replace pg" not in run_import(), "a command would keep the old password")
+
+
 def the_tutorials_project_is_one_short_file() -> None:
     tutorial = pathlib.Path(__file__).resolve().parents[3] / "examples/tutorial"
     project = Project({name: (tutorial / name).read_text() for name in ("main.py", "requirements.txt")})
@@ -309,4 +328,5 @@ if __name__ == "__main__":
             published_keys_and_development_profiles_are_replaced_or_named, what_cannot_be_read_is_named, the_tutorials_project_is_one_short_file,
             go_gets_the_tags_of_its_makefile_and_its_address, the_example_and_the_readme_show_the_address_and_a_default_login,
             a_development_file_shows_where_the_sqlite_file_goes, the_probe_of_the_dockerfile_comes_first,
-            django_is_found_although_manage_py_names_no_settings, a_services_own_lists_extend_those_of_its_preset]))
+            django_is_found_although_manage_py_names_no_settings, a_services_own_lists_extend_those_of_its_preset,
+            the_import_replaces_a_database_only_on_request]))

@@ -388,6 +388,7 @@ static enum err translate_project(struct compose_project *project, struct err_no
     mark_services_that_are_jobs(project);
     compose_move_sidecar_ports(project);
     TRY(compose_add_routes(project, note));
+    TRY(compose_choose_recipes(project, note));
     for (size_t i = 0; i < project->count; i++) {
         translate_service(&project->services[i]);
     }
@@ -399,6 +400,7 @@ static enum err translate_project(struct compose_project *project, struct err_no
         compose_check_links(&project->services[i]);
     }
     for (size_t i = 0; i < project->count; i++) {
+        compose_apply_recipe(&project->services[i]);
         compose_check_primary(&project->services[i]);
     }
     for (size_t i = 0; i < project->count; i++) {

@@ -23,6 +23,10 @@ enum {
 struct compose_choices {
     struct flag_texts replace;
     struct flag_texts routes; /* each is SERVICE or SERVICE=ROUTE */
+    /* Returns a new object with a plan for each service of `config` that a recipe could replace:
+     * its new "name", its "database", and either an "obstacle" or the changed variables of each of
+     * its "clients". If this is NULL, all services keep their images. */
+    json_t *(*plan_databases)(json_t *config);
 };
 
 struct compose_result {

@@ -23,8 +23,9 @@ struct compose_service {
     struct compose_project *project;
     const char *original; /* the name in the compose file */
     const char *name;
-    json_t *in;  /* the keys that are not translated yet */
-    json_t *out; /* the keys of the service file */
+    json_t *in;     /* the keys that are not translated yet */
+    json_t *out;    /* the keys of the service file */
+    json_t *recipe; /* the plan by which a database replaces the image, or NULL */
     bool is_job;
     bool is_rejected;
     bool is_disabled; /* has 0 replicas, or is replaced */
@@ -175,8 +176,15 @@ void compose_choose_rollout_order(struct compose_service *service);
 /* Sets `protocol` if the compose file shows that the main port speaks HTTP. */
 void compose_choose_protocol(struct compose_service *service);
 
-/* ---- compose_replace.c, compose_prometheus.c ------------------------------------------------- */
+/* ---- compose_replace.c, compose_prometheus.c, compose_recipe.c ------------------------------- */
 
+/* True if --replace has this value. */
+bool compose_is_replacement_requested(const struct compose_project *project, const char *name);
+/* Reports the databases that a recipe can replace, and prepares those that `replace` names. Runs
+ * before the services are translated. Fails with ERR_NOT_FOUND and a note. */
+ERR_CHECKED enum err compose_choose_recipes(struct compose_project *project, struct err_note *note);
+/* Completes that replacement, and connects the clients. Runs after all services are translated. */
+void compose_apply_recipe(struct compose_service *server);
 /* Reports the services that Flotilla can replace, and replaces those that `replace` selects. Runs
  * after all services are translated. Fails with ERR_NOT_FOUND and a note. */
 ERR_CHECKED enum err compose_replace_services(struct compose_project *project,

@@ -211,7 +211,7 @@ static void draft_services(struct replacement *r, struct compose_service *drafts
     }
 }
 
-static bool is_requested(const struct compose_project *project, const char *name)
+bool compose_is_replacement_requested(const struct compose_project *project, const char *name)
 {
     bool found = false;
     for (size_t i = 0; i < project->choices.replace.count; i++) {
@@ -226,8 +226,8 @@ static void replace_or_report(struct replacement *r)
     struct compose_project *project = server->project;
     struct compose_service *drafts = mem_alloc_array(project->count, sizeof(*drafts));
     draft_services(r, drafts);
-    if (is_requested(project, server->original) ||
-        (r->obstacles[0] == '\0' && is_requested(project, "all"))) {
+    if (compose_is_replacement_requested(project, server->original) ||
+        (r->obstacles[0] == '\0' && compose_is_replacement_requested(project, "all"))) {
         memcpy(project->services, drafts, project->count * sizeof(*drafts));
         compose_withdraw_report_messages(server);
         compose_add_report_message(server, COMPOSE_BUILT_IN, "Flotilla replaces %s%s",
@@ -258,7 +258,8 @@ enum err compose_replace_services(struct compose_project *project, struct err_no
     for (size_t i = 0; i < project->choices.replace.count; i++) {
         const char *name = project->choices.replace.at[i];
         const struct compose_service *service = compose_find_service(project, name);
-        if (strcmp(name, "all") != 0 && (service == NULL || !service->is_replaced)) {
+        if (strcmp(name, "all") != 0 &&
+            (service == NULL || (!service->is_replaced && service->recipe == NULL))) {
             return err_note_set(note, ERR_NOT_FOUND,
                                 "\"%s\" is not a service of the project that Flotilla can replace",
                                 name);

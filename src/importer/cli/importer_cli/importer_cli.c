@@ -1,7 +1,7 @@
 /* Defines the commands of the importer subsystem, with their flags and help texts. */
 #include "importer_cli/importer_cli.h"
 
-#include "compose/compose_command.h"
+#include "importer_cli/compose_command.h"
 #include "project_init/project_init.h"
 
 /* clang-format off */

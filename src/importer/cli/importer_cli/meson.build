@@ -1,1 +1,1 @@
-cli_sources += files('importer_cli.c')
+cli_sources += files('compose_command.c', 'importer_cli.c')

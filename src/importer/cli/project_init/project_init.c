@@ -291,7 +291,7 @@ static int init_project(const struct cli_call *call, struct detected_project *p,
     (void)json_object_set_new(input, "no_dockerfile", json_boolean(options->no_dockerfile));
     (void)json_object_set_new(input, "has_builder", json_boolean(image_has_builder()));
     (void)json_object_set_new(input, "modules_max", json_integer(4 * (json_int_t)DOC_SERVICES_MAX));
-    p->values = project_rules_run(p, input);
+    p->values = project_rules_run(p, "init", input);
     json_decref(input);
     CLIENT_TRY(validate_result(p));
     CLIENT_TRY(create_project_files(p, shown));

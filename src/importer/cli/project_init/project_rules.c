@@ -55,11 +55,11 @@ lua_State *project_rules_open(struct detected_project *p)
     return lua;
 }
 
-json_t *project_rules_run(struct detected_project *p, json_t *input)
+json_t *project_rules_run(struct detected_project *p, const char *file, json_t *input)
 {
     lua_State *lua = project_rules_open(p);
     lua_pushcfunction(lua, require_rules);
-    (void)lua_pushstring(lua, "init");
+    (void)lua_pushstring(lua, file);
     int status = lua_pcall(lua, 1, 1, 0);
     if (status == LUA_OK) {
         project_rules_push_json(lua, input);

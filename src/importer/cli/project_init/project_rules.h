@@ -23,8 +23,8 @@ extern const size_t PROJECT_RULE_FILE_COUNT;
  * It can neither write a file, nor start a
  * program, nor load other code. */
 struct lua_State *project_rules_open(struct detected_project *p);
-/* Calls init.lua with the members of `input`, and returns its result as a new object. A fault in a
- * rule becomes the member "error". */
-json_t *project_rules_run(struct detected_project *p, json_t *input);
+/* Calls the function that the rule file `file`, such as "init", returns. Returns the result for
+ * `input` as a new object. A fault in a rule becomes the member "error". */
+json_t *project_rules_run(struct detected_project *p, const char *file, json_t *input);
 
 #endif

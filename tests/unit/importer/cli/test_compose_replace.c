@@ -33,7 +33,8 @@ static enum err translate(const char *services, const char *replace)
     }
     write_raw(&w, BYTES_LITERAL("}}"));
     compose_result_done(&result);
-    const struct compose_choices names = {{&replace, replace != NULL}, {&route, route != NULL}};
+    const struct compose_choices names = {.replace = {&replace, replace != NULL},
+                                          .routes = {&route, route != NULL}};
     const enum err err =
         compose_translate(buf_bytes(&json), dir, "/home/me", names, &result, &note);
     buf_done(&json);

@@ -1,6 +1,6 @@
 /* Declares the command `flotilla import compose`. */
-#ifndef COMPOSE_COMPOSE_COMMAND_H
-#define COMPOSE_COMPOSE_COMMAND_H
+#ifndef IMPORTER_CLI_COMPOSE_COMMAND_H
+#define IMPORTER_CLI_COMPOSE_COMMAND_H
 
 #include "cli_common/cli_common.h"
 

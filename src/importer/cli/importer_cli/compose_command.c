@@ -1,12 +1,13 @@
 /* Implements `flotilla import compose`: runs Docker Compose, translates its output, and writes the
  * service file. */
-#include "compose/compose_command.h"
+#include "importer_cli/compose_command.h"
 
 #include "compose/compose.h"
 #include "file/file.h"
 #include "file/file_replace.h"
 #include "mem/mem.h"
 #include "process/program.h"
+#include "project_init/project_rules.h"
 #include "text/text.h"
 
 #include <errno.h>
@@ -253,10 +254,15 @@ static int translate_and_write_project(const struct client *client,
     return code;
 }
 
+static json_t *plan_databases(json_t *config)
+{
+    return project_rules_run(NULL, "compose_import", config);
+}
+
 static int import_compose(const struct cli_call *call)
 {
     const struct client client = {.command = call->title};
-    struct import_options options = {0};
+    struct import_options options = {.choices.plan_databases = plan_databases};
     struct flag_words files;
     struct buf config;
     int code = CLIENT_OK;
@@ -279,7 +285,7 @@ static const struct flag FLAGS_IMPORT_COMPOSE[] = {
     FLAG_ALIAS("p", "project"), FLAG_ALIAS("project-name", "project"),
     {"profile", FLAG_TEXTS, "NAME", "Also import the services of this profile (repeatable)", AT(profiles)},
     {"env-file", FLAG_TEXTS, "FILE", "Read variables from this file instead of .env (repeatable)", AT(env_files)},
-    {"replace", FLAG_TEXTS, "SERVICE", "Use Flotilla instead of this Eureka, Consul, Nacos, Zipkin, Jaeger or Prometheus service; \"all\" selects those without an obstacle (repeatable)", AT(choices.replace)},
+    {"replace", FLAG_TEXTS, "SERVICE", "Use Flotilla instead of this Eureka, Consul, Nacos, Zipkin, Jaeger, Prometheus or database service; \"all\" selects those without an obstacle, but no database (repeatable)", AT(choices.replace)},
     {"route", FLAG_TEXTS, "SERVICE[=HOST]", "Serve this service's main port through the gateway instead of publishing it (repeatable)", AT(choices.routes)},
     {"force", FLAG_SWITCH, NULL, "Replace an existing flotilla.yaml", AT(force)},
     {"dry-run", FLAG_SWITCH, NULL, "Print the service file instead of writing it", AT(dry_run)},
