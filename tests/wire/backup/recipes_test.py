@@ -2,6 +2,7 @@
 """The key `database` with real servers, and `backups load`. recipes_test.py PROGRAM [CASE...]."""
 
 import gzip
+import json
 import pathlib
 import re
 import shlex
@@ -120,6 +121,33 @@ def a_hand_written_postgres_is_not_replaced_by_an_empty_one() -> None:
         site.run("deploy")
         site.write_file("postgres")
         check("no longer has the volume shop-pg" in site.run("deploy", code=1), "the application would get an empty database")
+
+
+def an_import_never_exchanges_a_running_database_for_an_empty_one() -> None:
+    site = DatabaseSite(PROGRAM)
+    rollout = {"healthy": "0s", "steps": "none", "watch": "off"}
+
+    def deploy(volume: str | None, *flags: str, refusal: str = "") -> None:
+        mounts = [{"type": "volume", "source": volume, "target": "/data"}] if volume else []
+        config = {"name": "shop", "volumes": {volume: {"name": f"shop_{volume}"}} if volume else {}, "services": {
+            "cache": {"image": "redis:7.0", "expose": ["6379"], "volumes": mounts, "x-flotilla": {"rollout": rollout}},
+            "web": {"image": "redis:7.0", "entrypoint": ["sleep", "999"], "environment": {"URL": "redis://cache:6379"},
+                    "stop_signal": "SIGKILL", "restart": "always", "x-flotilla": {"listen": "none", "rollout": rollout}}}}
+        site.run("import", "compose", "-", "--force", *flags, given=json.dumps(config))
+        site.file.write_text(database_images.replace_images(site.file.read_text().replace('"redis:7.0"', "redis:7.0"), site.fleet.root / "images"))
+        output = site.run("deploy", code=1 if refusal else 0)
+        check(refusal in output, output)
+
+    with site:
+        deploy(None)
+        deploy(None, "--replace", "cache", refusal="this database would start empty")
+        deploy("redis_data")
+        deploy("redis_data", "--replace", "cache", refusal="cannot use the data that another server has")
+        site.run("remove", "/cache", "--yes")
+        deploy("redis_data", "--replace", "cache")
+        check(site.shell("web", 'redis-cli -u "$URL" set order 7') == "OK", "the client lacks the password")
+        for volume in "redis_data", "other", None:
+            deploy(volume, refusal="would replace the database")
 
 
 def postgres_is_dumped_without_free_connections_and_keeps_its_settings() -> None:
@@ -320,7 +348,7 @@ if __name__ == "__main__":
         sys.exit(rig.skip_all(database_site.REQUIREMENTS))
     sys.exit(machines.run_cases([postgres_has_no_superuser_for_the_application_and_takes_any_password,
                                  postgres_logins_act_as_the_application_and_survive_a_crash,
-                                 a_hand_written_postgres_is_not_replaced_by_an_empty_one,
+                                 a_hand_written_postgres_is_not_replaced_by_an_empty_one, an_import_never_exchanges_a_running_database_for_an_empty_one,
                                  postgres_is_dumped_without_free_connections_and_keeps_its_settings,
                                  modernize_keeps_the_data_and_the_backups_of_a_pasted_postgres,
                                  postgres_loads_the_dump_of_another_server_or_keeps_its_data,

@@ -11,7 +11,8 @@
 
 #include <stdio.h>
 
-#define DATA_SUFFIX "-data"
+#define DATA_SUFFIX     "-data"
+#define PASSWORD_SUFFIX "-password"
 
 enum {
     GROUP_MEMBERS = 3
@@ -41,6 +42,9 @@ struct volume_users {
     uint64_t dumped_port; /* of a service with backup.dump; 0 if there is none */
     bool has_name;
     bool has_port_or_image;
+    bool has_release;
+    bool has_recipe;
+    bool has_generated_password; /* as a recipe and a template of `flotilla add` have */
     /* Of the services with backup.dump: */
     const char *other_form; /* the name of one that differs in "ha", or NULL */
     bool has_same_form;     /* another one does not, and is not stopped */
@@ -74,6 +78,26 @@ static struct bytes program_of(struct bytes image)
     return bytes_of(image.data, bytes_find(image, ':'));
 }
 
+static bool is_generated_password(struct bytes value)
+{
+    return bytes_has_prefix(value, MANIFEST_SECRET) &&
+           bytes_eq_str(bytes_from(value, value.len - min_u64(value.len, strlen(PASSWORD_SUFFIX))),
+                        PASSWORD_SUFFIX);
+}
+
+static void note_origin(const json_t *file, struct volume_users *found)
+{
+    json_t *env = json_object_get(file, "env");
+    found->has_release |= file != NULL;
+    found->has_recipe |=
+        bytes_has_prefix(json_member_text(json_object_get(file, "password"), "apply"),
+                         BYTES_LITERAL("flotilla-recipe "));
+    for (void *at = json_object_iter(env); at != NULL; at = json_object_iter_next(env, at)) {
+        found->has_generated_password |=
+            is_generated_password(json_in_text(json_object_iter_value(at)));
+    }
+}
+
 static int inspect_users(const struct client *client, const struct manifest *database,
                          const json_t *volume, struct volume_users *found)
 {
@@ -93,6 +117,7 @@ static int inspect_users(const struct client *client, const struct manifest *dat
         if (client_text(json_object_get(file, "backup"), "dump")[0] != '\0') {
             compare_server(database, user, file, found);
         }
+        note_origin(file, found);
         found->has_name |= bytes_eq_str(database->name, name) ||
                            bytes_eq(database->name, json_member_text(file, "short_name"));
         found->has_port_or_image |=
@@ -137,6 +162,18 @@ static int check_kind_of_data(const struct client *client, const struct manifest
                           "of database",
                           client_text(volume, "name"));
         return client_next(CLIENT_FAILED, "add the new database under another name");
+    }
+    /* Redis, for one, would ignore the other server's snapshot, and then overwrite it. */
+    if (users.has_release && !users.has_recipe && !users.has_generated_password) {
+        (void)client_fail(client, CLIENT_FAILED,
+                          "nothing was changed, because this database cannot use the data that "
+                          "another server has in the volume %s",
+                          client_text(volume, "name"));
+        return client_next(CLIENT_FAILED,
+                           "give the new database another name, and copy a dump into it with "
+                           "flotilla backups load; to start empty, first remove the service, and "
+                           "run flotilla volume rm %s",
+                           client_text(volume, "name"));
     }
     const bool changes_form = users.other_form != NULL && !users.has_same_form;
     if ((changes_form || users.has_other_major) && !conversion->is_allowed) {
@@ -188,10 +225,28 @@ static int check_dropped_volume(const struct client *client, const struct manife
                        server);
 }
 
-static int review_volumes(const struct client *client, const json_t *volumes,
+/* An anonymous volume stays with its service for as long as that keeps its definition. */
+static bool is_anonymous_data_dropped(const struct manifest *database,
+                                      const struct manifest *const *all, size_t count,
+                                      const json_t *volume)
+{
+    const struct bytes service = json_member_text(volume, "service");
+    const struct bytes short_name = manifest_strip_project(database->project, service);
+    bool is_dropped = json_member_is_true(volume, "has_data") &&
+                      !json_member_is_true(volume, "detached") &&
+                      bytes_eq(json_member_text(volume, "project"), database->project);
+    for (size_t i = 0; i < count && is_dropped; i++) {
+        is_dropped = all[i] == database ||
+                     (!bytes_eq(all[i]->name, service) && !bytes_eq(all[i]->name, short_name));
+    }
+    return is_dropped;
+}
+
+static int review_volumes(const struct client *client, const json_t *listing,
                           const struct manifest *database, const struct manifest *const *all,
                           size_t count, struct database_conversion *conversion)
 {
+    const json_t *volumes = json_object_get(listing, "volumes");
     JSON_IN_FOREACH (volume, volumes) {
         if (lists_volume(database, volume)) {
             return check_kind_of_data(client, database, volume, conversion);
@@ -203,6 +258,11 @@ static int review_volumes(const struct client *client, const json_t *volumes,
             is_dropped = !lists_volume(all[i], volume);
         }
         CLIENT_TRY(is_dropped ? check_dropped_volume(client, database, volume) : CLIENT_OK);
+    }
+    JSON_IN_FOREACH (volume, json_object_get(listing, "anonymous_volumes")) {
+        if (is_anonymous_data_dropped(database, all, count, volume)) {
+            CLIENT_TRY(check_dropped_volume(client, database, volume));
+        }
     }
     return CLIENT_OK;
 }
@@ -224,8 +284,81 @@ int database_review(const struct client *client, const struct manifest *database
         return CLIENT_OK;
     }
     CLIENT_TRY(client_json(client, BYTES_LITERAL("/v1/fleet/volumes"), &response));
-    const int code = review_volumes(client, json_object_get(response, "volumes"), database, all,
-                                    count, conversion);
+    const int code = review_volumes(client, response, database, all, count, conversion);
     json_decref(response);
+    return code;
+}
+
+/* ---- a database image in place of a recipe --------------------------------------------------- */
+
+static bool is_database_image(const struct manifest *service)
+{
+    static const struct {
+        const char *program;
+        uint64_t port;
+    } SERVERS[] = {{"postgres", 5432}, {"mysql", 3306}, {"mariadb", 3306}, {"redis", 6379}};
+
+    bool found = false;
+    for (size_t i = 0; i < COUNT_OF(SERVERS) && service->image.len > 0; i++) {
+        found |= bytes_eq_str(program_of(service->image), SERVERS[i].program) ||
+                 service->port == SERVERS[i].port;
+    }
+    return found;
+}
+
+/* A template of `flotilla add` has the layout and the password of its recipe. */
+static bool can_use_recipe_data(const struct manifest *service, const json_t *volume)
+{
+    bool has_password = false;
+    for (uint32_t i = 0; i < service->env.count; i++) {
+        has_password |= is_generated_password(service->env.at[i].text);
+    }
+    return (has_password || service->password.apply.len > 0) && lists_volume(service, volume);
+}
+
+static int check_replaced_recipe(const struct client *client, const struct manifest *service,
+                                 bool has_other_data, const json_t *volume)
+{
+    struct volume_users users = {0};
+    CLIENT_TRY(inspect_users(client, service, volume, &users));
+    if (!users.has_recipe || !(users.has_name || (users.has_port_or_image && !has_other_data))) {
+        return CLIENT_OK;
+    }
+    const char *server =
+        client_text(json_array_get(json_object_get(volume, "services"), 0), "name");
+    (void)client_fail(client, CLIENT_FAILED,
+                      "nothing was changed, because this image would replace the database %s "
+                      "without its data",
+                      server);
+    return client_next(CLIENT_FAILED,
+                       "keep the key \"database\", which flotilla import compose writes with "
+                       "--replace SERVICE; to do without the data, first run flotilla remove /%s",
+                       server);
+}
+
+int database_review_image(const struct client *client, const struct manifest *service,
+                          const struct manifest *const *all, size_t count)
+{
+    if (service->project.len == 0 || !is_database_image(service)) {
+        return CLIENT_OK;
+    }
+    json_t *listing = client_try_get_json(client, "/v1/fleet/volumes");
+    int code = CLIENT_OK;
+    bool is_deployed = false;
+    JSON_IN_FOREACH (volume, json_object_get(listing, "volumes")) {
+        is_deployed |= lists_volume(service, volume) &&
+                       json_array_size(json_object_get(volume, "services")) > 0;
+    }
+    JSON_IN_FOREACH (volume, json_object_get(listing, "volumes")) {
+        bool is_dropped = bytes_eq(json_member_text(volume, "project"), service->project);
+        for (size_t i = 0; i < count && is_dropped; i++) {
+            is_dropped = !can_use_recipe_data(all[i], volume);
+        }
+        if (is_dropped && code == CLIENT_OK) {
+            code = check_replaced_recipe(client, service,
+                                         is_deployed && !lists_volume(service, volume), volume);
+        }
+    }
+    json_decref(listing);
     return code;
 }

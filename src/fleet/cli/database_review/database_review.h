@@ -21,5 +21,9 @@ struct database_conversion {
 int database_review(const struct client *client, const struct manifest *database,
                     const struct manifest *const *all, size_t count,
                     struct database_conversion *conversion);
+/* Fails if `service`, which is of no recipe, has a database image that would take the place of a
+ * running recipe without its data. */
+int database_review_image(const struct client *client, const struct manifest *service,
+                          const struct manifest *const *all, size_t count);
 
 #endif

@@ -328,6 +328,8 @@ static int review_databases(const struct deploy_command *d)
             s->conversion.is_allowed = s->options.upgrade_database;
             CLIENT_TRY(
                 database_review(&s->work.client, &s->manifest, all, d->count, &s->conversion));
+        } else if (s->is_chosen) {
+            CLIENT_TRY(database_review_image(&s->work.client, &s->manifest, all, d->count));
         }
     }
     return CLIENT_OK;
