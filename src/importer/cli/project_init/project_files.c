@@ -1,13 +1,17 @@
 /* Finds and reads a project's files. */
+#include "bytes/buf_local.h"
 #include "file/file.h"
 #include "project_init/project_init_priv.h"
 #include "text/text.h"
+#include "upload/upload_gitignore.h"
+#include "upload/upload_review.h"
 
 #include <glob.h>
 #include <limits.h>
 #include <regex.h>
 #include <stdarg.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <sys/stat.h>
 
 enum {
@@ -40,12 +44,75 @@ void project_warn_of_file(const struct detected_project *p, const char *name, co
     }
 }
 
+/* Returns the length of the top directory of the repository that has the resolved path `dir`. A
+ * home directory with a repository of settings does not count. */
+static size_t find_repository(const char *dir)
+{
+    const char *home = getenv("HOME");
+    const size_t len = upload_gitignore_find_repository(dir);
+    return home != NULL && bytes_eq_str(bytes_of(dir, len), home) ? strlen(dir) : len;
+}
+
+/* True if `name` leads from the resolved path `dir` to `target` without a symbolic link. */
+static bool is_direct_path(const char *dir, const char *name, const char *target)
+{
+    BUF_LOCAL(path, SIZE_MAX);
+    CHECK_OK(buf_printf(&path, "%s", dir[1] != '\0' ? dir : ""));
+    for (const char *at = name; *at != '\0'; at += strspn(at, "/")) {
+        const struct bytes part = bytes_of(at, strcspn(at, "/"));
+        if (bytes_eq_str(part, "..")) {
+            while (path.len > 0 && path.data[--path.len] != '/') {
+            }
+        } else if (part.len > 0 && !bytes_eq_str(part, ".")) {
+            CHECK_OK(buf_printf(&path, "/%.*s", BYTES_PRINT(part)));
+        }
+        at += part.len;
+    }
+    return bytes_eq_str(buf_bytes(&path), target);
+}
+
+/* Returns why the file `name` must not be used, or NULL. Anyone may have written a repository's
+ * links. A path without links may lead upwards, as to the build that includes a module. */
+static const char *find_link_fault(const char *dir, const char *name, const char *target)
+{
+    const size_t top = find_repository(dir);
+    const char *slash = strrchr(name, '/');
+    if (is_direct_path(dir, name, target)) {
+        return NULL;
+    }
+    if (strncmp(target, dir, top) != 0 || (top > 1 && target[top] != '/' && target[top] != '\0')) {
+        return "a symbolic link leads out of the repository";
+    }
+    const bool is_renamed_secret = upload_review_is_secret_name(bytes_of_str(basename(target))) &&
+                                   strcmp(basename(target), slash != NULL ? slash + 1 : name) != 0;
+    return is_renamed_secret || strstr(target + top, "/.git/") != NULL
+               ? "a symbolic link leads to a private file"
+               : NULL;
+}
+
+bool project_may_use_path(const struct detected_project *p, const char *name)
+{
+    char path[PATH_MAX];
+    char dir[PATH_MAX];
+    char target[PATH_MAX];
+    const bool is_file = find_project_file(p, name, path);
+    if (realpath(p->dir, dir) == NULL || realpath(path, target) == NULL) {
+        return false;
+    }
+    const char *fault = find_link_fault(dir, name, target);
+    if (fault != NULL && is_file) {
+        project_warn_of_file(p, name, fault);
+    }
+    return fault == NULL;
+}
+
 struct bytes project_read_file(struct detected_project *p, const char *name)
 {
     char path[PATH_MAX];
     struct err_note note = {{0}};
     buf_clear(&p->scratch);
-    if (find_project_file(p, name, path) && file_read_text(path, &p->scratch, &note) != ERR_OK) {
+    if (find_project_file(p, name, path) && project_may_use_path(p, name) &&
+        file_read_text(path, &p->scratch, &note) != ERR_OK) {
         project_warn_of_file(p, name, note.text);
         buf_clear(&p->scratch);
     }

@@ -25,8 +25,11 @@ struct detected_project {
 bool project_has_file(const struct detected_project *p, const char *name);
 /* Warns only once of each file. */
 void project_warn_of_file(const struct detected_project *p, const char *name, const char *cause);
+/* False if `name` is missing, or if a symbolic link leads it out of the repository or to a private
+ * file. Warns of a regular file behind such a link. */
+bool project_may_use_path(const struct detected_project *p, const char *name);
 /* Returns the project's file `name` as UTF-8, valid until the next read. The result is empty if the
- * file is missing or, after a warning, if it cannot be read. */
+ * file is missing or, after a warning, if it cannot or may not be read. */
 struct bytes project_read_file(struct detected_project *p, const char *name);
 /* Returns a new array of the paths that match the glob `pattern`, in the order of its braces. One
  * component may be `**`, which stands for any directories except those of packages and tests. */

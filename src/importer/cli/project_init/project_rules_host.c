@@ -50,7 +50,15 @@ static int host_list(lua_State *lua)
     (void)snprintf(dir, sizeof(dir), "%s/%s", module.dir, luaL_checkstring(lua, 1));
     module.dir = dir;
     json_t *files = project_list_files(&module, pattern);
-    project_rules_push_json(lua, files);
+    lua_newtable(lua);
+    JSON_IN_FOREACH (file, files) {
+        char name[2 * PATH_MAX];
+        (void)snprintf(name, sizeof(name), "%s%s", lua_tostring(lua, 1), json_string_value(file));
+        if (project_may_use_path(project_of(lua), name)) {
+            (void)lua_pushstring(lua, json_string_value(file));
+            lua_rawseti(lua, -2, (lua_Integer)lua_rawlen(lua, -2) + 1);
+        }
+    }
     json_decref(files);
     return 1;
 }
