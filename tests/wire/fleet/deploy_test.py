@@ -226,6 +226,8 @@ def a_preset_supplies_its_helpers_only_during_the_build() -> None:
         check((seen := visitor.getresponse().read()) == b"127.0.0.7 127.0.0.7", seen)
     deploy(1, "found 42", prepare="test -f .flotilla/prepare.py && echo found $((6 * 7)) && false")
     check(not helpers.exists(), "the helpers remain after a failed build")
+    deploy(-9, "", prepare="echo stale | tee .flotilla/prepare.py >.flotilla/output && kill -KILL $PPID")
+    deploy(1, "found 42", prepare="test ! -e .flotilla/output && grep -q import .flotilla/prepare.py && echo found $((6 * 7)) && false")
     deploy(1, "expected the preset python", preset="cobol")
     deploy(1, "below the service file", preset="python:../visitor")
     helpers.mkdir()

@@ -33,15 +33,21 @@ class Project:
         (self.root.parent / "podman").chmod(0o755)
         self.report = self.run("init", "--host", "shop.example.com", *flags)
         self.text = (self.root / "flotilla.yaml").read_text()
-        with socket.socket() as closed:
-            closed.bind(("127.0.0.1", 0))
-            file = json.loads(self.run("deploy", "--check", "--json", "--addr", f"127.0.0.1:{closed.getsockname()[1]}"))
+        file = self.resolve()
         self.services: dict[str, Any] = file.get("services", {"shop": file})
 
-    def run(self, *arguments: str) -> str:
+    def check_file(self, *flags: str, code: int = 0) -> str:
+        with socket.socket() as closed:
+            closed.bind(("127.0.0.1", 0))
+            return self.run("deploy", "--check", *flags, "--addr", f"127.0.0.1:{closed.getsockname()[1]}", code=code)
+
+    def resolve(self) -> Any:
+        return json.loads(self.check_file("--json"))
+
+    def run(self, *arguments: str, code: int = 0) -> str:
         done = subprocess.run([PROGRAM, *arguments], cwd=self.root, capture_output=True, text=True, timeout=60,
                               env={**os.environ, "PATH": str(self.root.parent), "HOME": HOME.name})
-        check(done.returncode == 0, done)
+        check(done.returncode == code, done)
         return done.stdout + ("" if "--json" in arguments else done.stderr)
 
     def reports(self, *parts: str) -> None:
@@ -297,6 +303,26 @@ def the_import_replaces_a_database_only_on_request() -> None:
     check("--replace pg" not in run_import(), "a command would keep the old password")
 
 
+def a_link_does_not_bring_private_files_into_the_result() -> None:
+    private = "GREETING=hunter22\n"
+    compose = "services:\n  web: {build: ., ports: ['80:8000'], environment: {TEXT: '${GREETING}'}}\n"
+    project = Project({"Dockerfile": DOCKERFILE, "compose.yaml": compose, ".env": private, ".git/config": private, "docs/sample": private,
+                       "../shop-private/file": private})
+    (project.root / "outside").symlink_to("../shop-private")
+    for target in "docs/sample", "../shop-private/file", "outside/file", ".env", ".git/config":
+        (project.root / "flotilla.yaml").unlink()
+        (project.root / ".env.example").symlink_to(target)
+        report = project.run("init")
+        is_copied = "hunter22" in report + (project.root / "flotilla.yaml").read_text()
+        equal((target, is_copied, "cannot use .env.example: a symbolic link" not in report), (target, *[target == "docs/sample"] * 2))
+        (project.root / ".env.example").unlink()
+    project = Project({"app.py": FLASK, "../other/hunter22/app.py": FLASK, "../other/hunter22/requirements.txt": "flask\n"})
+    (project.root / "flotilla.yaml").unlink()
+    (project.root / "services").symlink_to("../other")
+    project.run("init")
+    check("hunter22" not in (project.root / "flotilla.yaml").read_text(), "a linked directory was searched")
+
+
 def the_tutorials_project_is_one_short_file() -> None:
     tutorial = pathlib.Path(__file__).resolve().parents[3] / "examples/tutorial"
     project = Project({name: (tutorial / name).read_text() for name in ("main.py", "requirements.txt")})
@@ -310,9 +336,26 @@ def a_services_own_lists_extend_those_of_its_preset() -> None:
     project = Project({"app.py": FLASK})
     (project.root / "flotilla.yaml").write_text("edition: 2\nname: shop\npreset: python:api\nrun: x\nignore: logs\ninclude: [dist]\nenv: {PYTHONUNBUFFERED: '0'}\n")
     shutil.copytree(project.root, project.root / "api")
-    service = json.loads(project.run("deploy", "--check", "--json", "--addr", "127.0.0.1:1"))
+    service = project.resolve()
     equal((service["dir"], service["include"], service["env"]["PYTHONUNBUFFERED"]), ("api", [".flotilla", "dist"], "0"))
     check({".env", "logs"} <= set(service["ignore"]) and service["prepare"][0].startswith("cd api && "), service)
+
+
+def a_service_keeps_the_helpers_of_its_preset_or_is_rejected() -> None:
+    project = Project({"app.py": FLASK, "api/notes.txt": ""})
+
+    def resolve(keys: str) -> tuple[str, list[str], str | None]:
+        (project.root / "flotilla.yaml").write_text(f"{{edition: 2, name: shop, {keys}}}")
+        service = project.resolve()
+        return service["dir"], service["include"], service["env"].get("PYTHONPATH")
+
+    equal(resolve("preset: python, run: x, env: {PYTHONPATH: src}"), (".", [".flotilla"], ".flotilla:src"))
+    equal(resolve("preset: 'python:api', run: x, dir: ./"), ("./", [".flotilla", "api/.flotilla"], "api/.flotilla"))
+    equal(resolve("preset: sqlite, run: sh .flotilla/sqlite.sh a.db, env: {A: b}"), (".", [".flotilla"], None))
+    equal(resolve("preset: node, run: node a.js, dir: api"), ("api", [".flotilla"], None))
+    for keys in "preset: python, run: x, dir: api", "preset: node, run: . .flotilla/env.sh, dir: api", "preset: go, dir: api":
+        (project.root / "flotilla.yaml").write_text(f"{{edition: 2, name: shop, {keys}}}")
+        check("does not contain the helpers" in project.check_file(code=1), keys)
 
 
 if __name__ == "__main__":
@@ -329,4 +372,5 @@ if __name__ == "__main__":
             go_gets_the_tags_of_its_makefile_and_its_address, the_example_and_the_readme_show_the_address_and_a_default_login,
             a_development_file_shows_where_the_sqlite_file_goes, the_probe_of_the_dockerfile_comes_first,
             django_is_found_although_manage_py_names_no_settings, a_services_own_lists_extend_those_of_its_preset,
-            the_import_replaces_a_database_only_on_request]))
+            the_import_replaces_a_database_only_on_request, a_link_does_not_bring_private_files_into_the_result,
+            a_service_keeps_the_helpers_of_its_preset_or_is_rejected]))

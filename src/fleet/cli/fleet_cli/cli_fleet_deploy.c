@@ -301,7 +301,9 @@ static int build_and_upload(struct deploy_command *d)
     const int lock = builds && cli_deploy_resolve_path(d, BYTES_LITERAL("."), dir)
                          ? upload_prepare_lock(&d->work->client, dir)
                          : -1;
-    int code = builds ? for_each_preset(d, upload_helpers_write) : CLIENT_OK;
+    /* A killed deployment leaves its helpers and their output behind. */
+    int code = builds ? for_each_preset(d, upload_helpers_remove) : CLIENT_OK;
+    code = builds && code == CLIENT_OK ? for_each_preset(d, upload_helpers_write) : code;
     for (size_t i = 0; i < d->count && code == CLIENT_OK; i++) {
         if (d->services[i].is_chosen) {
             code = run_prepare_commands(d, &d->services[i]);

@@ -77,13 +77,30 @@ int upload_helpers_write(const struct client *client, const char *dir,
     return CLIENT_OK;
 }
 
+/* The mark goes last, so that the rest of an interrupted removal is still known as a
+ * deployment's. */
+static enum err remove_directory(const char *dir, struct err_note *note)
+{
+    char path[HELPER_PATH_MAX];
+    struct file_tree_walk walk = {0};
+    enum err err = ERR_OK;
+    (void)file_tree_enter(&walk, AT_FDCWD, path_of(dir, "", path));
+    for (struct file_tree_entry entry; err == ERR_OK && file_tree_next(&walk, &entry);) {
+        if (strcmp(entry.name, ".gitignore") != 0) {
+            err = file_tree_remove(path_of(dir, entry.name, path), note);
+        }
+    }
+    file_tree_close(&walk);
+    TRY(err);
+    return file_tree_remove(path_of(dir, "", path), note);
+}
+
 int upload_helpers_remove(const struct client *client, const char *dir,
                           const struct preset_use *preset)
 {
-    char path[HELPER_PATH_MAX];
     struct err_note note = {{0}};
     (void)preset;
-    return !is_marked(dir) || file_tree_remove(path_of(dir, "", path), &note) == ERR_OK
+    return !is_marked(dir) || remove_directory(dir, &note) == ERR_OK
                ? CLIENT_OK
                : client_fail(client, CLIENT_OK, "warning: %s", note.text);
 }

@@ -2,9 +2,13 @@
 #include "service_file/preset.h"
 
 #include "bytes/buf_local.h"
+#include "gateway_file/doc_edit.h"
+#include "service_file/doc_edition.h"
 #include "service_file/doc_environment.h"
 #include "service_file/doc_manifest_priv.h"
 #include "text/text.h"
+
+#define HELPERS_DIR ".flotilla"
 
 /* Replacing these lists would leave out the helpers, or upload the secrets in .env. */
 static const char *const EXTENDED_KEYS[] = {"include", "ignore", "writable"};
@@ -123,6 +127,133 @@ static void extend_list(struct doc *keys, struct doc *service, const char *key)
     list->count += own->text.len > 0 ? 1 : own->count;
 }
 
+/* ---- keeping the helpers in the release ------------------------------------------------------ */
+
+static bool contains(struct bytes text, struct bytes part)
+{
+    return text.len > 0 && memmem(text.data, text.len, part.data, part.len) != NULL;
+}
+
+static bool has_text(const struct doc *node, struct bytes part)
+{
+    bool found = node != NULL && contains(node->text, part);
+    for (const struct doc *at = node != NULL ? node->first : NULL; at != NULL; at = at->next) {
+        found = found || has_text(at, part);
+    }
+    return found;
+}
+
+/* True if an instance's commands or variables name the file of HELPERS_DIR that begins so. */
+static bool runs_helper(const struct doc *service, struct bytes name)
+{
+    static const char *const KEYS[] = {"run", "release", "env"};
+    bool found = false;
+    BUF_LOCAL(path, SIZE_MAX);
+    CHECK_OK(buf_printf(&path, HELPERS_DIR "/%.*s", BYTES_PRINT(name)));
+    for (size_t i = 0; i < COUNT_OF(KEYS); i++) {
+        found = found || has_text(doc_find(service, KEYS[i]), buf_bytes(&path));
+    }
+    return found;
+}
+
+/* Writes the path with a slash after each component, and without the components ".". */
+static void write_directory(struct bytes path, struct buf *to)
+{
+    while (path.len > 0) {
+        const struct bytes part = bytes_of(path.data, bytes_find(path, '/'));
+        if (!bytes_eq_str(part, ".") && (part.len > 0 || to->len == 0)) {
+            CHECK_OK(buf_printf(to, "%.*s/", BYTES_PRINT(part)));
+        }
+        path = bytes_from(path, min_u64(part.len + 1, path.len));
+    }
+}
+
+/* Python finds sitecustomize.py only through this variable, and silently runs without it. */
+static void extend_python_path(struct doc_editor *editor, struct doc *service, struct bytes helpers)
+{
+    struct doc *env = doc_edit_find(service, "env");
+    struct doc *path = env != NULL ? doc_edit_find(env, "PYTHONPATH") : NULL;
+    BUF_LOCAL(text, SIZE_MAX);
+    if (path == NULL && env != NULL && env->kind == DOC_MAP) {
+        doc_edit_add_field(editor, env, "PYTHONPATH", helpers);
+    } else if (path != NULL && (path->text.len == 0 || bytes_eq_str(path->text, HELPERS_DIR))) {
+        doc_edit_set_text(editor, path, helpers);
+    } else if (path != NULL && !contains(path->text, helpers)) {
+        CHECK_OK(buf_printf(&text, "%.*s:%.*s", BYTES_PRINT(helpers), BYTES_PRINT(path->text)));
+        doc_edit_set_text(editor, path, buf_bytes(&text));
+    }
+}
+
+static void include_helpers(struct doc_editor *editor, struct doc *service, struct bytes helpers)
+{
+    const struct doc *gitignore = doc_find(service, "gitignore");
+    if (gitignore != NULL ? !bytes_eq_str(gitignore->text, "true")
+                          : !doc_edition_is_second(service)) {
+        return;
+    }
+    if (doc_find(service, "include") == NULL) {
+        doc_edit_add_field(editor, service, "include", BYTES_LITERAL(""));
+    }
+    struct doc *list = doc_edit_find(service, "include");
+    if (list != NULL && list->kind == DOC_TEXT) {
+        const struct bytes single = list->text;
+        doc_edit_make_empty(list, DOC_LIST);
+        if (single.len > 0) {
+            doc_edit_add_text(editor, list, NULL, single);
+        }
+    }
+    const struct doc *at = list != NULL ? list->first : NULL;
+    while (at != NULL && !bytes_eq(at->text, helpers)) {
+        at = at->next;
+    }
+    if (at == NULL && list != NULL && list->kind == DOC_LIST) {
+        doc_edit_add_text(editor, list, NULL, helpers);
+    }
+}
+
+/* The service's own keys must not separate its instances from the helpers that they run. */
+static enum err keep_helpers(struct doc_editor *editor, struct doc *service,
+                             const struct preset_use *use, bool is_only)
+{
+    bool is_python = false;
+    bool is_needed = is_only && runs_helper(service, BYTES_LITERAL(""));
+    for (const struct doc *at = use->helpers; at != NULL; at = at->next) {
+        is_python = is_python || bytes_eq_str(at->text, "sitecustomize.py");
+        is_needed = is_needed || is_python || runs_helper(service, at->text);
+    }
+    if (!is_needed || doc_find(service, "image") != NULL || doc_find(service, "build") != NULL) {
+        return ERR_OK;
+    }
+    if (doc_find(service, "dir") == NULL) {
+        doc_edit_add_field(editor, service, "dir", use->dir);
+    }
+    const struct doc *dir = doc_find(service, "dir");
+    BUF_LOCAL(upload, SIZE_MAX);
+    BUF_LOCAL(helpers, SIZE_MAX);
+    write_directory(dir != NULL ? dir->text : use->dir, &upload);
+    write_directory(use->dir, &helpers);
+    CHECK_OK(buf_printf(&helpers, HELPERS_DIR));
+    const struct bytes top = buf_bytes(&upload);
+    if (top.len == 0 || bytes_has_prefix(buf_bytes(&helpers), top)) {
+        const struct bytes path = bytes_from(buf_bytes(&helpers), top.len);
+        include_helpers(editor, service, path);
+        if (is_python) {
+            extend_python_path(editor, service, path);
+        }
+        return ERR_OK;
+    }
+    /* The helpers copy themselves into their output. Above the service file, only the service knows
+     * the path to them. */
+    const bool is_above = top.data[0] == '/' || bytes_has_prefix(top, BYTES_LITERAL("../"));
+    return bytes_has_prefix(top, buf_bytes(&helpers)) ||
+                   (is_above &&
+                    has_text(doc_find(service, "include"), BYTES_LITERAL("/" HELPERS_DIR)))
+               ? ERR_OK
+               : doc_reject_key(dir, editor->note,
+                                "this directory does not contain the helpers of \"preset\": remove "
+                                "\"dir\", and name the directory as in \"preset: NAME:DIR\"");
+}
+
 enum err preset_apply(struct doc *service, const struct doc *first, struct arena *arena,
                       const struct preset_use **ret_uses, struct err_note *note)
 {
@@ -146,6 +277,13 @@ enum err preset_apply(struct doc *service, const struct doc *first, struct arena
         TRY(doc_environment_override(keys, service, arena, note));
         service->first = keys->first;
         service->count = keys->count;
+    }
+    struct doc_editor editor = {.tree = arena, .note = note};
+    for (const struct preset_use *use = uses; use != NULL; use = use->next) {
+        TRY(keep_helpers(&editor, service, use, uses->next == NULL));
+    }
+    if (editor.full) {
+        return err_note_set(note, ERR_TOO_LARGE, "the file is too large");
     }
     *ret_uses = uses;
     return ERR_OK;

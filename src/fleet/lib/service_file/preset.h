@@ -27,7 +27,8 @@ const struct preset_file *preset_find_file(struct bytes stem, const char *suffix
 /* Appends the preset's YAML for a project in `dir`. Errors: ERR_NOT_FOUND, ERR_FULL. */
 ERR_CHECKED enum err preset_write_keys(struct bytes name, struct bytes dir, struct buf *to);
 /* Gives `service` the keys of the presets that `first` and its siblings name. The service's own
- * keys override them, except that `include`, `ignore` and `writable` extend them. Returns
+ * keys override them, except that `include`, `ignore` and `writable` extend them. If its
+ * instances run helpers, `dir`, `include` and $PYTHONPATH are made to lead to those. Returns
  * ERR_BAD_INPUT or ERR_TOO_LARGE with a note. */
 ERR_CHECKED enum err preset_apply(struct doc *service, const struct doc *first, struct arena *arena,
                                   const struct preset_use **ret_uses, struct err_note *note);
