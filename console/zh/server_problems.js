@@ -78,6 +78,7 @@ export const summary = {
   '{0:text} is waiting for placement': '{0} 正在等待调度',
   '{0:text} has left data behind on {1:text}': '{0} 的数据遗留在 {1} 上',
   '{0:text} keeps a database outside every volume': '{0} 的数据库不在任何数据卷中',
+  '{0:text} keeps files outside every volume': '{0} 的文件不在任何数据卷中',
   'No service has ever connected to the database {0:text}': '从未有服务连接过数据库 {0}',
   '{0:text} was killed for lack of memory': '{0} 因内存不足被终止',
   '{0:text} is down': '{0} 不可用',
@@ -142,6 +143,8 @@ export const cause = {
     '消费者处理失败的消息：{0}。最近的消费者：{1}。最近的原因：{2}。',
   'The instance {0:text} has written to {1:text}. That data has no backup, and can be lost with the next release or restart.':
     '实例 {0} 写入了 {1}。这些数据没有备份，下次部署或重启时可能丢失。',
+  'The instance {0:text} has written files such as {1:text}. The next release or restart discards them.':
+    '实例 {0} 写入了 {1} 等文件。下次部署或重启会丢弃这些文件。',
   'The service {0:text} needs the database and is running, so it may keep its data elsewhere.':
     '服务 {0} 依赖该数据库且正在运行，它的数据可能存放在别处。',
   'An instance was replaced on another node, and started without the data in {0:text}. That data is in the volume {1}, which is kept until you delete it.':
@@ -245,6 +248,8 @@ export const step = {
   'Run "flotilla ps" to see the disk use of all instances.': '运行“flotilla ps”，查看所有实例的磁盘占用。',
   'Run "flotilla volume capture {0} VOLUME". If the data is not needed, list the path in "disposable" in the service file.':
     '运行“flotilla volume capture {0} VOLUME”。如果不需要这些数据，请把该路径列入服务文件的“disposable”。',
+  'Run "flotilla volume capture {0} VOLUME DIRECTORY". If the files are not needed, list their directory in "disposable" in the service file.':
+    '运行“flotilla volume capture {0} VOLUME DIRECTORY”。如果不需要这些文件，请把所在目录列入服务文件的“disposable”。',
   'Check that {0:text} reads the variables of the database, or remove the database.':
     '检查 {0} 是否读取了该数据库的环境变量，或删除该数据库。',
   'Save the data with "flotilla volume backup", or run "flotilla volume rm {0}".':

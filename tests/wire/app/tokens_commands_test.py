@@ -120,7 +120,7 @@ certificate rm shop.example
 gateway rollback
 gateway apply -f gateway.yaml
 rollback
-volume capture app data => has no database outside volumes
+volume capture app data => has no data outside volumes
 remove app
 remove task
 volume restore data volume.tar --node n1

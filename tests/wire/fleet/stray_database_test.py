@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Databases outside volumes, and databases that nobody uses. stray_database_test.py PROGRAM [CASE...]."""
+"""Databases and files outside volumes, and databases that nobody uses. stray_database_test.py PROGRAM [CASE...]."""
 
 import concurrent.futures
 import json
@@ -57,9 +57,13 @@ def inside(name: str, script: str) -> str:
     return site.run("exec", name, "--", "sh", "-c", script).strip()
 
 
-def deploy(name: str, keys: Mapping[str, object], code: int = 0) -> str:
+def wait_for_files(name: str, *paths: str) -> None:
+    site.fleet.wait_instance(name, f"it has {paths}", lambda one: sorted(one.get("files_outside_volumes", [])) == sorted(paths) and one["state"] == "ready")
+
+
+def deploy(name: str, keys: Mapping[str, object], *flags: str, code: int = 0) -> str:
     (site.fleet.root / f"{name}.yaml").write_text(json.dumps({"name": name, **keys}))
-    return site.run("deploy", f"{name}.yaml", code=code)
+    return site.run("deploy", f"{name}.yaml", *flags, code=code)
 
 
 def follow_advice(output: str, command: str) -> dict[str, object]:
@@ -109,6 +113,9 @@ def a_release_stops_until_the_database_is_captured_with_every_acknowledged_write
     first = serving("bills")
     refusal = "/tmp/bills.db is outside every volume"
     check(refusal in deploy("bills", {**keys, "tags": ["new"]}, code=1), "a release discards the database")
+    check(refusal in deploy("bills", {**keys, "tags": ["new"]}, "--dry-run", code=1), "a dry run does not predict that")
+    check(refusal in deploy("bills", {**keys, "tags": ["new"]}, "--check"), "a check does not predict that")
+    check(refusal not in deploy("bills", keys, "--dry-run"), "an unchanged service is rejected")
     check(refusal in site.run("restart", "bills", code=1), "a restart discards the database")
     check(refusal in site.run("secret", "set", "bills/key", given="2", code=1), "a new secret discards the database")
     check("is not in /var" in site.run("volume", "capture", "bills", "data", "/var", code=1), "the wrong directory is copied")
@@ -130,7 +137,7 @@ def a_release_stops_until_the_database_is_captured_with_every_acknowledged_write
     rows = int(rig.ask(int(serving("bills")["address"].split(":")[1]), "GET", "/").text())
     check(1 < acknowledged.result() <= rows, f"{acknowledged.result()} rows were acknowledged, and {rows} exist")
     wait_until("the problem ends", lambda: not problems("database_outside_volume", "bills"))
-    check("has no database outside" in site.run("volume", "capture", "bills", "data", code=1), "a second capture starts")
+    check("has no data outside" in site.run("volume", "capture", "bills", "data", code=1), "a second capture starts")
 
 
 def an_abandoned_capture_resumes_the_instance_and_no_probe_restarts_it() -> None:
@@ -157,11 +164,13 @@ def only_written_databases_count_and_neither_a_rollback_nor_an_older_file_is_blo
     deploy("notes", keys)
     deploy("notes", {**keys, "tags": ["second"], "disposable": ["/tmp/cache"]})
     write = f"sqlite3 var/read.db 'SELECT * FROM t'; mkdir -p /tmp/cache ~/.cache; for f in /tmp/cache/a ~/.cache/a ~/a var/written.db; do sqlite3 $f {ADD_ROW}; done"
+    write += "; echo 1 | tee var/upload /tmp/upload"
     inside(serving("notes")["id"], write)
     wait_for_databases("notes", "$STATE_DIRECTORY/a", "var/written.db")
+    wait_for_files("notes", "var/upload")
     deploy("notes", {**keys, "tags": ["second"], "disposable": ["/tmp/cache"], "scale": {"min": 1, "max": 2}})
     check("var/written.db is outside" in deploy("notes", {**keys, "disposable": ["$STATE_DIRECTORY", "var/written"]}, code=1), "a prefix is enough")
-    site.run("rollback", "notes", "1")
+    check("this discards the database" in site.run("rollback", "notes", "1"), "a rollback is silent")
     inside(serving("notes")["id"], f"sqlite3 var/written.db {ADD_ROW}")
     wait_for_databases("notes", "var/written.db")
     deploy("notes", {**keys, "disposable": ["var/wri*"]})
@@ -169,7 +178,50 @@ def only_written_databases_count_and_neither_a_rollback_nor_an_older_file_is_blo
     old = {**WORKER, "edition": 1, "run": f"sqlite3 a.db {ADD_ROW}; exec sleep 999"}
     deploy("old", old)
     wait_until("an older file gets the problem", lambda: problems("database_outside_volume", "old"))
-    deploy("old", {**old, "tags": ["second"]})
+    wait_for_databases("old", "$STATE_DIRECTORY/a.db")
+    check("such as $STATE_DIRECTORY/a.db" in deploy("old", {**old, "tags": ["second"]}), "an older file gets no warning")
+
+
+def each_command_that_discards_a_database_warns() -> None:
+    keys = {**WORKER, "run": f"sqlite3 /tmp/a.db {ADD_ROW}; exec sleep 999", "scale": 2}
+
+    def wait_for_both() -> None:
+        wait_until("both have a database", lambda: site.run("ps", "pair", "--json").count("/tmp/a.db") == 2)
+
+    deploy("pair", keys)
+    wait_for_both()
+    check("warning" not in site.run("scale", "pair", "2"), "nothing is discarded")
+    check("discards data that pair-" in deploy("pair", {**keys, "scale": 1}, "--dry-run"), "a smaller scale is silent")
+    check("the drain discards the database /tmp/a.db" in site.run("drain", "1", "--force", "--detach"), "a drain is silent")
+    site.run("drain", "1", "--undo")
+    check("scaling down can discard the database /tmp/a.db" in site.run("scale", "pair", "1"), "scaling is silent")
+    check("this discards the database /tmp/a.db" in site.run("stop", "pair"), "a stop is silent")
+
+
+def files_of_users_are_reported_and_survive_a_crash_and_a_capture() -> None:
+    """After coolify#1507 (uploads), lowdb#88 (a shipped JSON file), caprover#2203 (saving them) and coollabsio/pocketbase#19 (a crash)."""
+    files = images.Layer().file("/app/data/db.json", "{}").file("/app/data/read.json", "{}")
+    image = images.write(site.fleet.root / "cms", [images.busybox(), files])
+    run = "echo 1 > /app/generated.conf; touch /tmp/up; until [ -e /tmp/crash ]; do sleep 0.1; done; rm /tmp/crash /tmp/up; exit 1"
+    keys = {**WORKER, "image": image.reference, "run": run, "health": {"ready": {"run": "test -e /tmp/up", "every": "200ms"}}}
+    deploy("cms", keys)
+    noise = ("tmp/phpA1 run/a var/log/a var/lib/php/sessions/a app/__pycache__/a app/storage/framework/views/a.php app/var/cache/a "
+             "app/app.log app/app.pid app/data/a.part root/.ash_history app/celerybeat-schedule.db")
+    inside("cms", f"cd /; for f in {noise} app/data/db.json app/data/uploads/a.png; do mkdir -p $(dirname $f); echo 1 > $f; done; chmod 600 app/data/read.json")
+    wait_for_files("cms", "/app/data/db.json", "/app/data/uploads/a.png")
+    wait_until("the problem is listed", lambda: problems("files_outside_volume", "cms"))
+    inside("cms", "echo 2 > /app/data/uploads/b.png; touch /tmp/crash")
+    site.fleet.wait_instance("cms", "it has restarted", lambda one: one["restarts"] == 1 and one["state"] == "ready")
+    wait_for_files("cms", "/app/data/db.json", "/app/data/uploads/a.png", "/app/data/uploads/b.png")
+    check("such as /app/data/" in deploy("cms", {**keys, "tags": ["new"]}, "--dry-run"), "a release is silent")
+    check("discards" not in deploy("cms", {**keys, "disposable": ["/app/data"]}, "--dry-run"), "disposable files cause a warning")
+    check("name their directory" in site.run("volume", "capture", "cms", "data", code=1), "nothing is copied")
+    output = site.run("volume", "capture", "cms", "data", "/app/data")
+    check("discards" not in deploy("cms", {**keys, **follow_advice(output, run)}), "captured files cause a warning")
+    check(inside("cms", "cd /app/data; cat db.json uploads/*").split() == ["1", "1", "2"], "files are lost")
+    inside("cms", "echo 1 > /app/upload")
+    wait_for_files("cms", "/app/upload")
+    check("such as /app/upload" in deploy("cms", {**keys, **follow_advice(output, run), "tags": ["new"]}), "a release is silent")
 
 
 def other_systems_are_recognized_and_a_long_list_is_summed_up() -> None:
@@ -226,6 +278,7 @@ CASES = [deploy_databases, a_container_is_captured_with_its_write_ahead_log_and_
          a_release_stops_until_the_database_is_captured_with_every_acknowledged_write,
          an_abandoned_capture_resumes_the_instance_and_no_probe_restarts_it,
          only_written_databases_count_and_neither_a_rollback_nor_an_older_file_is_blocked,
+         each_command_that_discards_a_database_warns, files_of_users_are_reported_and_survive_a_crash_and_a_capture,
          other_systems_are_recognized_and_a_long_list_is_summed_up, without_isolation_an_open_file_is_found_anywhere,
          a_database_that_its_user_never_calls_is_listed]
 

@@ -9,6 +9,7 @@
 #include "json_in/json_in.h"
 #include "level/level.h"
 #include "manifest/manifest_project.h"
+#include "manifest/manifest_volume.h"
 #include "process/process.h"
 #include "shim/exec.h"
 #include "tunnel_client/tunnel_client.h"
@@ -19,8 +20,6 @@
 #include <ctype.h>
 #include <stdio.h>
 #include <sys/socket.h>
-
-#define DATABASES "databases_outside_volumes"
 
 enum {
     PIECE_MAX = 1024 * 1024,
@@ -57,7 +56,7 @@ static int choose_instance(struct capture *c)
     size_t count = 0;
     CLIENT_TRY(cli_fleet_get_service_or_instance(c->work, name, &c->service, &is_instance));
     JSON_IN_FOREACH (one, json_object_get(c->service, "instances")) {
-        if (json_object_get(one, DATABASES) != NULL &&
+        if (json_object_get(one, CLI_STRAY_DATABASES) != NULL &&
             (is_instance ? cli_fleet_field_is(one, "id", name)
                          : cli_fleet_field_is(one, "wish", "serving"))) {
             c->instance = one;
@@ -67,17 +66,43 @@ static int choose_instance(struct capture *c)
     c->node = (uint32_t)client_number(c->instance, "node_id");
     if (count != 1) {
         return client_fail(&c->work->client, CLIENT_FAILED,
-                           count == 0 ? "%s has no database outside volumes"
-                                      : "several instances of %s have their own databases: name "
+                           count == 0 ? "%s has no data outside volumes"
+                                      : "several instances of %s have their own data: name "
                                         "one of the instances that flotilla status lists",
                            name);
     }
     return cli_fleet_field_is_truthy(c->instance, "captured_volume")
                ? client_fail(&c->work->client, CLIENT_FAILED,
-                             "the databases of %s are in the volume %s already: deploy a release "
+                             "the data of %s is in the volume %s already: deploy a release "
                              "that uses it",
                              name, client_text(c->instance, "captured_volume"))
                : CLIENT_OK;
+}
+
+/* The instance ends with the capture, so no second one can save the remaining files. */
+static int review_files(const struct capture *c)
+{
+    const bool has_database =
+        json_array_size(json_object_get(c->instance, CLI_STRAY_DATABASES)) > 0;
+    const char *left = NULL;
+    bool copies = has_database;
+    JSON_IN_FOREACH (path, json_object_get(c->instance, CLI_STRAY_FILES)) {
+        const bool is_copied =
+            c->directory[0] != '\0' &&
+            manifest_disposable_covers(bytes_of_str(c->directory), json_in_text(path));
+        copies |= is_copied;
+        left = left != NULL || is_copied ? left : json_string_value(path);
+    }
+    if (!copies) {
+        return client_fail(&c->work->client, CLIENT_FAILED,
+                           "%s has files such as %s: name their directory as the last argument",
+                           client_text(c->instance, "id"), left);
+    }
+    return left == NULL ? CLIENT_OK
+                        : client_fail(&c->work->client, CLIENT_OK,
+                                      "warning: files such as %s are not copied, and will be lost; "
+                                      "to keep them, name a directory that has all the data",
+                                      left);
 }
 
 static int require_new_volume(const struct capture *c)
@@ -178,7 +203,7 @@ static int await_end_of_run(struct capture *c)
     (void)client_fail(&c->work->client, CLIENT_FAILED,
                       "the volume %s has a copy, but the instance may have written more since",
                       c->volume);
-    return client_next(CLIENT_FAILED, "if flotilla status still lists the database, repeat this "
+    return client_next(CLIENT_FAILED, "if flotilla status still lists the data, repeat this "
                                       "command with another volume");
 }
 
@@ -233,7 +258,7 @@ static void print_next_steps(const struct capture *c)
         print_link_command(c, variable, c->directory);
         return;
     }
-    JSON_IN_FOREACH (path, json_object_get(c->instance, DATABASES)) {
+    JSON_IN_FOREACH (path, json_object_get(c->instance, CLI_STRAY_DATABASES)) {
         print_link_command(c, variable, json_string_value(path));
     }
 }
@@ -252,6 +277,7 @@ static int capture_databases(struct capture *c)
                          c->volume);
     }
     CLIENT_TRY(require_new_volume(c));
+    CLIENT_TRY(review_files(c));
     CLIENT_TRY(cli_confirm(work, "Copy the data of %s, and keep it down until the next release?",
                            client_text(c->instance, "id")));
     process_random(&id, sizeof(id));
@@ -269,7 +295,7 @@ static int capture_databases(struct capture *c)
     CLIENT_TRY(await_end_of_run(c));
     print_next_steps(c);
     json_t *result = json_pack("{s:s,s:O}", "volume", c->volume, "databases",
-                               json_object_get(c->instance, DATABASES));
+                               json_object_get(c->instance, CLI_STRAY_DATABASES));
     const int code = work->options.json ? client_print_json(&work->client, result) : CLIENT_OK;
     json_decref(result);
     return code;

@@ -52,7 +52,7 @@ static const struct cli_command COMMANDS[] = {
      "Asks for confirmation on a terminal.\n",
      "  flotilla volume move pgdata n2\n",
      FLAGS_OF(FLAGS_MOVE), CLI_PRIVILEGED_ACTION(volume_copy_to_node, 2, CLI_VOLUMES_MOVED_MAX + 1)},
-    {"volume capture", "SERVICE|INSTANCE VOLUME [DIRECTORY]", "Copy an instance's databases from outside its volumes into a new volume",
+    {"volume capture", "SERVICE|INSTANCE VOLUME [DIRECTORY]", "Copy an instance's data from outside its volumes into a new volume",
      "Pauses the instance, and copies the databases that flotilla status reports, or all of DIRECTORY.\n"
      "The instance then stays down, so that no write is lost, until you deploy a release with the volume.\n"
      "The command prints what to add to the service file. If the copy fails, the instance resumes. Asks\n"

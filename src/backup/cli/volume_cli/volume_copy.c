@@ -127,9 +127,26 @@ static int lock_volumes(struct volume_copy *c)
     return code == CLIENT_OK ? refresh_volume_list(c) : code;
 }
 
+static int confirm_discarding_data(const struct volume_copy *c)
+{
+    json_t *seen = json_object();
+    bool discards = false;
+    for (size_t i = 0; i < c->count; i++) {
+        JSON_IN_FOREACH (service, json_object_get(volume_named_by_argument(c, i), "services")) {
+            const char *name = client_text(service, "name");
+            discards |= json_object_get(seen, name) == NULL &&
+                        cli_anonymous_warn_of_action(c->work, name, CLI_ANONYMOUS_STOP, 0);
+            (void)json_object_set(seen, name, json_true());
+        }
+    }
+    json_decref(seen);
+    return discards ? cli_confirm(c->work, "Continue?") : CLIENT_OK;
+}
+
 /* The caller has locked the volumes, before any signal was caught: Ctrl-C must end that wait. */
 static int stop_services(struct volume_copy *c)
 {
+    CLIENT_TRY(confirm_discarding_data(c));
     catch_interrupts();
     for (size_t i = 0; i < c->count && !fleet_options(c->work)->stop; i++) {
         JSON_IN_FOREACH (service, json_object_get(volume_named_by_argument(c, i), "services")) {

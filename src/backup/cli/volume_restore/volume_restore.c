@@ -228,10 +228,19 @@ static const char *find_absent_node(const struct restore_plan *plan)
     return NULL;
 }
 
+static void warn_of_discarded_data(const struct restore_plan *plan)
+{
+    OFFSITE_FOREACH_KEY (at, plan->services) {
+        (void)cli_anonymous_warn_of_action(plan->o->work, json_object_iter_key(at),
+                                           CLI_ANONYMOUS_STOP, 0);
+    }
+}
+
 static int confirm_plan(const struct restore_plan *plan, bool is_offsite_command)
 {
     const struct offsite_command_context *o = plan->o;
     const char *absent = find_absent_node(plan);
+    warn_of_discarded_data(plan);
     OFFSITE_FOREACH_KEY (at, plan->lost) {
         offsite_print("The node %s is unreachable, and must be removed from the cluster.",
                       json_object_iter_key(at));
@@ -540,6 +549,7 @@ static int undo_restore(struct offsite_command_context *o)
                        : CLIENT_OK);
     }
     CLIENT_TRY(restore_check_replica_nodes(&plan));
+    warn_of_discarded_data(&plan);
     CLIENT_TRY(cli_confirm(o->work, "Stop the services, and bring this data back?"));
     return run_locked(&plan, switch_to_kept_data);
 }

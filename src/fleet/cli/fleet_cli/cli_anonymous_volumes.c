@@ -1,5 +1,6 @@
 /* Protects the data in anonymous volumes (ADR 0130): chooses the rollout order for `flotilla
- * deploy`, and warns before a command makes instances leave such data. */
+ * deploy`, and warns before a command makes instances leave such data, or lose data outside
+ * volumes (ADR 0220). */
 #include "fleet/fleet_anonymous.h"
 #include "fleet_cli/cli_deploy.h"
 #include "fleet_cli/cli_volume.h"
@@ -116,6 +117,45 @@ static bool exceeds_count(const json_t *volumes, const json_t *volume, uint64_t 
            (json_member_is_true(volume, "keeps_oldest") ? older >= count : all > count);
 }
 
+/* `node` is 0 for all nodes. A script in a terminal must not meet a new question, so only the
+ * second edition asks for confirmation. */
+static bool warn_of_stray_data(const struct cli_work *work, const json_t *service, uint64_t node,
+                               const char *effect)
+{
+    bool has_warned = false;
+    JSON_IN_FOREACH (one, json_object_get(service, "instances")) {
+        const json_t *database = json_array_get(json_object_get(one, CLI_STRAY_DATABASES), 0);
+        const json_t *file = json_array_get(json_object_get(one, CLI_STRAY_FILES), 0);
+        if ((database != NULL || file != NULL) && cli_fleet_field_is(one, "wish", "serving") &&
+            !cli_fleet_field_is_truthy(one, "captured_volume") &&
+            (node == 0 || client_number(one, "node_id") == node)) {
+            has_warned = true;
+            (void)client_fail(&work->client, CLIENT_OK,
+                              "warning: %s %s %s, which %s keeps outside every volume; flotilla "
+                              "volume capture saves such data",
+                              effect, database != NULL ? "the database" : "files such as",
+                              json_string_value(database != NULL ? database : file),
+                              client_text(one, "id"));
+        }
+    }
+    return has_warned && client_number(service, "edition") >= 2;
+}
+
+static bool warn_of_discarded_instances(const struct cli_work *work, const char *name,
+                                        enum cli_anonymous_action action, uint64_t count)
+{
+    char path[2 * CLI_FLEET_PATH_MAX];
+    (void)snprintf(path, sizeof(path), CLI_FLEET_SERVICES "/%s", name);
+    json_t *service = cli_fleet_try_get(&work->client, path);
+    const bool scales = action == CLI_ANONYMOUS_SCALE;
+    const bool needs_confirmation =
+        (!scales || count < client_number(service, "count")) &&
+        warn_of_stray_data(work, service, 0,
+                           scales && count > 0 ? "scaling down can discard" : "this discards");
+    json_decref(service);
+    return needs_confirmation;
+}
+
 bool cli_anonymous_warn_of_action(const struct cli_work *work, const char *service,
                                   enum cli_anonymous_action action, uint64_t count)
 {
@@ -127,7 +167,7 @@ bool cli_anonymous_warn_of_action(const struct cli_work *work, const char *servi
         state.volumes = cli_fleet_try_get(&work->client, CLI_VOLUMES);
     }
     const json_t *volumes = json_object_get(state.volumes, CLI_ANONYMOUS_VOLUMES);
-    bool has_warned = false;
+    bool has_warned = warn_of_discarded_instances(work, service, action, count);
     JSON_IN_FOREACH (volume, volumes) {
         const char *effect = NULL;
         if (!has_current_data(volume) || !cli_fleet_field_is(volume, "service", service)) {
@@ -170,6 +210,13 @@ bool cli_anonymous_warn_of_drain(const struct cli_work *work, uint64_t node, jso
         } else {
             warn_of_volume(work, volume, "an instance on another node starts without");
             is_left = true;
+        }
+    }
+    json_decref(answer);
+    answer = cli_fleet_try_get(&work->client, CLI_FLEET_SERVICES "?instances");
+    JSON_IN_FOREACH (service, json_object_get(answer, "services")) {
+        if (json_object_get(tied, client_text(service, "name")) == NULL) {
+            is_left |= warn_of_stray_data(work, service, node, "the drain discards");
         }
     }
     json_decref(answer);

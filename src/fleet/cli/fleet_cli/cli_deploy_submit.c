@@ -281,14 +281,18 @@ static bool compress_submission(struct buf *body)
 }
 
 /* The first edition limits neither a project's size nor its unfinished deployments. */
-static int post_submission(struct deploy_command *d, const char *target, struct bytes body)
+static int post_submission(struct deploy_command *d, bool is_large, bool is_dry_run,
+                           struct bytes body)
 {
+    char target[CLI_FLEET_PATH_MAX];
+    (void)snprintf(target, sizeof(target), CLI_FLEET_PROJECTS "/%s/deployments?zstd=%d%s",
+                   d->project, is_large, is_dry_run ? "&dry-run" : "");
     const struct client *client = &d->work->client;
     struct http_reply reply = {.status = 0};
     int code = CLIENT_OK;
     CLIENT_TRY(client_ask(client, HTTP1_METHOD_POST, bytes_of_str(target), body, &reply));
     const struct bytes reason = http_reply_header(&reply, BYTES_LITERAL("X-Flotilla-Reason"));
-    if (!cli_deploy_has_edition(d) && !fleet_options(d->work)->dry_run &&
+    if (!cli_deploy_has_edition(d) && !is_dry_run &&
         (bytes_eq_str(reason, err_name(ERR_FULL)) ||
          bytes_eq_str(reason, err_name(ERR_TOO_LARGE)))) {
         d->is_recorded = false;
@@ -301,10 +305,25 @@ static int post_submission(struct deploy_command *d, const char *target, struct 
     return code;
 }
 
+/* The warnings of a submission come too late to keep the data, so a terminal gets them before. */
+static int confirm_discarding_data(struct deploy_command *d, bool is_large, struct bytes body)
+{
+    if (!cli_deploy_has_edition(d) || !cli_needs_confirmation(d->work)) {
+        return CLIENT_OK;
+    }
+    int code = post_submission(d, is_large, true, body);
+    if (code == CLIENT_OK && cli_fleet_field_is_truthy(d->submitted, "discards_data")) {
+        cli_fleet_print_warnings(d->work, d->submitted);
+        code = cli_confirm(d->work, "Deploy, and discard that data?");
+    }
+    json_decref(d->submitted);
+    d->submitted = NULL;
+    return code;
+}
+
 int cli_deploy_submit(struct deploy_command *d)
 {
     const bool is_dry_run = fleet_options(d->work)->dry_run;
-    char target[CLI_FLEET_PATH_MAX];
     BUF_LOCAL(body, SIZE_MAX);
     CLIENT_TRY(write_submission(d, &body));
     const bool is_large = body.len > SHAPE_BYTES_MAX;
@@ -318,9 +337,8 @@ int cli_deploy_submit(struct deploy_command *d)
                            "deploy some of them with --only, or make large values secrets",
                            body.len, SHAPE_BYTES_MAX);
     }
-    (void)snprintf(target, sizeof(target), CLI_FLEET_PROJECTS "/%s/deployments?zstd=%d%s",
-                   d->project, is_large, is_dry_run ? "&dry-run" : "");
-    CLIENT_TRY(post_submission(d, target, buf_bytes(&body)));
+    CLIENT_TRY(is_dry_run ? CLIENT_OK : confirm_discarding_data(d, is_large, buf_bytes(&body)));
+    CLIENT_TRY(post_submission(d, is_large, is_dry_run, buf_bytes(&body)));
     cli_fleet_print_warnings(d->work, d->submitted);
     JSON_IN_FOREACH (row, json_object_get(d->submitted, "services")) {
         warn_if_scaling_restarts(d, row);

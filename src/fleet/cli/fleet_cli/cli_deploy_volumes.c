@@ -448,9 +448,9 @@ int cli_deploy_end_predecessors(const struct deploy_command *d,
         }
         cli_fleet_print(&s->work, "%s %s first, because it uses the same volume",
                         removes ? "removing" : "stopping", name);
-        if (removes && !d->is_recorded) {
-            (void)cli_anonymous_warn_of_action(d->work, name, CLI_ANONYMOUS_REMOVE, 0);
-        }
+        (void)cli_anonymous_warn_of_action(
+            d->work, name, removes && !d->is_recorded ? CLI_ANONYMOUS_REMOVE : CLI_ANONYMOUS_STOP,
+            0);
         CLIENT_TRY(d->is_recorded
                        ? CLIENT_OK
                        : cli_fleet_complete_action(&s->work, name, removes ? "" : "stop"));

@@ -33,7 +33,7 @@ int cli_fleet_send_action(const struct cli_work *work, const char *name, const c
     return CLIENT_OK;
 }
 
-/* Asks for confirmation if the action leaves data in anonymous volumes behind. */
+/* Asks for confirmation if the action discards data, or leaves it in anonymous volumes. */
 static int confirm_leaving_data(const struct cli_work *work, enum cli_anonymous_action action,
                                 uint64_t count)
 {
@@ -360,7 +360,7 @@ int cli_fleet_complete_action(const struct cli_work *work, const char *name, con
     return code;
 }
 
-/* Warns of the data in anonymous volumes that a restart or a removal leaves behind. */
+/* Warns of the data that an action discards or leaves behind. */
 static bool warn_of_project_data(const struct cli_work *work, const json_t *services,
                                  enum cli_anonymous_action action)
 {
@@ -486,9 +486,11 @@ static int apply_action_to_selection(const struct cli_work *work, const char *ac
     CLIENT_TRY(
         cli_select_services(work, fleet_options(work)->project, argument, false, &selection));
     cli_name_changed_project(work, project, &selection);
-    const bool restarts = strcmp(action, "restart") == 0;
+    const bool stops = strcmp(action, "stop") == 0;
+    const bool ends_instances = stops || strcmp(action, "restart") == 0;
+    const enum cli_anonymous_action effect = stops ? CLI_ANONYMOUS_STOP : CLI_ANONYMOUS_REPLACE;
     if (selection.project != NULL) {
-        int code = restarts && warn_of_project_data(work, selection.services, CLI_ANONYMOUS_REPLACE)
+        int code = ends_instances && warn_of_project_data(work, selection.services, effect)
                        ? cli_confirm(work, "Continue?")
                        : CLIENT_OK;
         if (code == CLIENT_OK) {
@@ -505,8 +507,8 @@ static int apply_action_to_selection(const struct cli_work *work, const char *ac
                           argument, argument);
     }
     work->words.at[0] = selection.service;
-    if (restarts) {
-        CLIENT_TRY(confirm_leaving_data(work, CLI_ANONYMOUS_REPLACE, 0));
+    if (ends_instances) {
+        CLIENT_TRY(confirm_leaving_data(work, effect, 0));
     }
     return action[0] == '\0' ? remove_service(work) : send_action_and_wait(work, action, "");
 }

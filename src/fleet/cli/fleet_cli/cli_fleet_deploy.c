@@ -57,6 +57,7 @@ static int validate_service_on_node(const struct deploy_command *d,
         }
     } else if (code == CLIENT_OK && client_parse(buf_bytes(&reply.body), &answer) == ERR_OK) {
         cli_deploy_warn_of_literal_env(s, answer);
+        cli_fleet_print_warnings(&s->work, answer);
     }
     json_decref(answer);
     http_reply_done(&reply);

@@ -60,7 +60,7 @@ static const struct key_help {
     {.heading = "Preparing the upload"},
     KEY("preset", "", "Default keys and helper programs for a [kind of project](../guides/deployments.md#presets), such as `python`, or `node:frontend` for a project in that directory"),
     KEY("dir", "", "Directory to upload; instances run in a read-only copy"),
-    KEY("disposable", "", "Files and directories whose [databases may be lost](../guides/volumes.md#databases-outside-volumes) with an instance, such as a cache; an entry may end with `*`"),
+    KEY("disposable", "", "Files and directories whose [data may be lost](../guides/volumes.md#data-outside-volumes) with an instance, such as a cache; an entry may end with `*`"),
     KEY("writable", "", "Up to 256 [directories below `dir`](../guides/deployments.md#writable-directories) that an instance may write to, such as `tmp`; each instance has its own copy"),
     KEY("ignore", "`.git`", "Patterns to exclude from the upload, such as `*.log`, `tmp/` or `docs/**/*.png`"),
     KEY("gitignore", "`true` in edition 2, except for a container", "Also exclude what `.gitignore` files list"),

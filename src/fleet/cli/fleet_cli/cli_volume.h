@@ -51,15 +51,21 @@ int cli_volume_remove_all(const struct cli_work *work, const char *key);
 json_t *cli_volume_pinned_services(const struct cli_work *work, uint64_t node);
 
 /* What a command is about to do to the instances of a service. */
+/* Fields of an instance. */
+#define CLI_STRAY_DATABASES "databases_outside_volumes"
+#define CLI_STRAY_FILES     "files_outside_volumes"
+
 enum cli_anonymous_action {
+    CLI_ANONYMOUS_STOP,
     CLI_ANONYMOUS_REPLACE,
     CLI_ANONYMOUS_SCALE, /* to `count` instances */
     CLI_ANONYMOUS_REMOVE
 };
 
 /* Implemented in cli_anonymous_volumes.c. Both print a warning for each anonymous volume whose data
- * would be left behind, and return true if there is one. The second also adds the services that
- * such volumes tie to `node` to a result of cli_volume_pinned_services. */
+ * would be left behind, and for each instance that would lose data outside volumes. They return
+ * true if the user should confirm that. The second also adds the services that anonymous volumes
+ * tie to `node` to a result of cli_volume_pinned_services. */
 bool cli_anonymous_warn_of_action(const struct cli_work *work, const char *service,
                                   enum cli_anonymous_action action, uint64_t count);
 bool cli_anonymous_warn_of_drain(const struct cli_work *work, uint64_t node, json_t *tied);

@@ -114,8 +114,8 @@ enum err supervisor_capture_open(struct tunnel_handler *handler,
         return err_note_set(note, ERR_BAD_INPUT, "the instance, volume or directory is invalid");
     }
     const struct supervised_instance *it = supervised_find(s, &key);
-    if (it == NULL || !supervised_has_stray_databases(it)) {
-        return err_note_set(note, ERR_NOT_FOUND, "%.*s has no database outside volumes",
+    if (it == NULL || !supervised_has_stray_data(it)) {
+        return err_note_set(note, ERR_NOT_FOUND, "%.*s has no data outside volumes",
                             BYTES_PRINT(id));
     }
     if (socketpair(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0, pair) != 0) {

@@ -234,6 +234,10 @@ static void evaluate_instance(struct supervised_instance *it)
         return;
     }
     it->state = step.state;
+    if (it->state == FLEET_READY && it->shim != NULL) {
+        shim_note_ready(it->shim, it->lifecycle.has_served,
+                        manifest_is_second_edition(&it->manifest));
+    }
     it->awaits_callers = step.awaits_callers;
     supervised_schedule_evaluation_at(it, step.action == LIFECYCLE_RESTART ? CLK_NEVER : step.due);
     supervised_sync_registration(it, step.is_registered);

@@ -203,7 +203,7 @@ struct supervised_instance {
     struct instance_log_forwarder *output;
     struct shim *shim;
     uint32_t starts;
-    uint64_t stray_hash; /* of the databases in the shim's last status */
+    uint64_t stray_hash; /* of the stray paths in the shim's last status */
     bool is_adopted;     /* true if the process was started before this server started */
     clk_ns measured;     /* `measured` of the shim's status when CPU usage was last sampled */
     clk_ns cpu;

@@ -29,7 +29,7 @@
 
 enum {
     REPORT_BYTES_MAX = 256 * 1024,
-    ROW_BYTES_MAX = 5 * FLEET_TEXT_MAX + NETWORK_PORTS_TEXT_MAX,
+    ROW_BYTES_MAX = 6 * FLEET_TEXT_MAX + NETWORK_PORTS_TEXT_MAX,
     REPORT_ADDRESS_MAX = NODE_HOST_PORT_MAX + 8,
     OFFERED_INSTANCES_MAX = 4096,
     /* memory reserved for Flotilla and the system; at most a quarter of the total */
@@ -55,8 +55,9 @@ static void add_shim_status_to_report(const struct supervised_instance *it,
     const bool by_probe = status->cause == SHIM_NOT_ALIVE || status->cause == SHIM_TIMED_OUT;
     report->pid = status->pid;
     report->restarts += status->restarts;
-    if (can_report_stray(it->supervisor) && supervised_has_stray_databases(it)) {
+    if (can_report_stray(it->supervisor) && supervised_has_stray_data(it)) {
         report->stray_databases = status->stray_databases;
+        report->stray_files = status->stray_files;
         report->captured_volume = status->captured_volume;
     }
     if (status->cause != SHIM_NOT_ENDED || status->state == SHIM_GIVEN_UP) {

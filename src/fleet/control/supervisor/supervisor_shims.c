@@ -283,7 +283,8 @@ static void apply_shim_status(struct supervised_instance *it)
     if (status->state == SHIM_OPENING) {
         return;
     }
-    const uint64_t stray_hash = hash_bytes(it->supervisor->seed, status->stray_databases);
+    const uint64_t stray_hash = hash_bytes(it->supervisor->seed, status->stray_databases) +
+                                3 * hash_bytes(it->supervisor->seed, status->stray_files);
     if (stray_hash != it->stray_hash) {
         it->stray_hash = stray_hash;
         supervised_schedule_evaluation(it);

@@ -379,11 +379,11 @@ static enum err open_volume_tunnel(struct tunnel_handler *handler,
 
 /* ---- problems of databases ------------------------------------------------------------------- */
 
-bool supervised_has_stray_databases(const struct supervised_instance *it)
+bool supervised_has_stray_data(const struct supervised_instance *it)
 {
     return it->shim != NULL && it->memo.role == FLEET_SERVER && !it->manifest.backup.scratch &&
            it->manifest.backup.staged.count == 0 && shim_status(it->shim)->state < SHIM_ENDED &&
-           shim_status(it->shim)->stray_databases.len > 0;
+           shim_status(it->shim)->stray_databases.len + shim_status(it->shim)->stray_files.len > 0;
 }
 
 struct unused_database {
@@ -422,6 +422,18 @@ static enum err list_unused_database(void *context, struct table_txn *txn)
     return fleet_each_row(txn, FLEET_REPORT, BYTES_LITERAL(""), list_if_user_runs, context);
 }
 
+static void list_first_path(const struct supervised_instance *it, enum problem_code code,
+                            struct bytes list, struct problem_list *found)
+{
+    struct bytes path;
+    if (rollout_stray_next(&list, &path)) {
+        problem_add(found, &(struct problem){.code = code,
+                                             .subject = bytes_of_str(it->key.name),
+                                             .part = it->id,
+                                             .params = {PROBLEM_BYTES("path", path)}});
+    }
+}
+
 static enum err list_database_problems(struct problem_source *source, struct problem_list *found)
 {
     const struct supervisor *s =
@@ -433,14 +445,9 @@ static enum err list_database_problems(struct problem_source *source, struct pro
             continue;
         }
         const struct shim_status *status = shim_status(it->shim);
-        struct bytes list = status->stray_databases;
-        struct bytes path;
-        if (supervised_has_stray_databases(it) && status->captured_volume.len == 0 &&
-            rollout_stray_next(&list, &path)) {
-            problem_add(found, &(struct problem){.code = PROBLEM_DATABASE_OUTSIDE_VOLUME,
-                                                 .subject = bytes_of_str(it->key.name),
-                                                 .part = it->id,
-                                                 .params = {PROBLEM_BYTES("path", path)}});
+        if (supervised_has_stray_data(it) && status->captured_volume.len == 0) {
+            list_first_path(it, PROBLEM_DATABASE_OUTSIDE_VOLUME, status->stray_databases, found);
+            list_first_path(it, PROBLEM_FILES_OUTSIDE_VOLUME, status->stray_files, found);
         }
         if (status->is_unused && it->state == FLEET_READY) {
             TRY(node_peek(s->controller.edge, 0, list_unused_database,

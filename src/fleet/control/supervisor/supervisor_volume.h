@@ -32,7 +32,7 @@ ERR_CHECKED enum err supervised_volumes_fill_spec(const struct supervised_instan
                                                   struct shim_spec *spec, struct err_note *note);
 /* Returns whether the instance's volumes are ready. If not, schedules another attempt. */
 bool supervised_volumes_prepare(struct supervised_instance *it);
-/* True if the instance is a server whose shim has found stray databases (rollout_stray.h). */
-bool supervised_has_stray_databases(const struct supervised_instance *it);
+/* True if the instance is a server whose shim has found stray data (rollout_stray.h). */
+bool supervised_has_stray_data(const struct supervised_instance *it);
 
 #endif

@@ -5,7 +5,7 @@
  *   drain:   node u32 | draining u8
  *   offer:   row
  *   report:  row ...; in REPORT_PORTS, each row is followed by two blobs, ports and token_hash,
- *            and in REPORT_STRAY by two more, stray_databases and captured_volume
+ *            and in REPORT_STRAY by stray_databases, stray_files and captured_volume
  *   again:   row, or nothing */
 #include "fleet/fleet.h"
 
@@ -22,6 +22,7 @@ static void read_later_report_fields(struct reader *r, uint32_t level,
     report->ports = level >= LEVEL_FOURTH ? read_blob(r, FLEET_PORTS_TEXT_MAX) : none;
     report->token_hash = level >= LEVEL_FOURTH ? read_blob(r, FLEET_HASH_BYTES) : none;
     report->stray_databases = level >= LEVEL_SIXTH ? read_blob(r, FLEET_TEXT_MAX) : none;
+    report->stray_files = level >= LEVEL_SIXTH ? read_blob(r, FLEET_TEXT_MAX) : none;
     report->captured_volume = level >= LEVEL_SIXTH ? read_blob(r, MANIFEST_NAME_MAX) : none;
 }
 
@@ -34,6 +35,7 @@ static void write_later_report_fields(struct writer *w, uint32_t level,
     }
     if (level >= LEVEL_SIXTH) {
         write_blob(w, report->stray_databases);
+        write_blob(w, report->stray_files);
         write_blob(w, report->captured_volume);
     }
 }
@@ -146,7 +148,7 @@ enum err fleet_store_row(struct apply *a, const struct fleet_row *row)
     struct writer w = writer_of_cleared_buf(a->record);
     const struct fleet_instance_report *report = &row->report;
     uint8_t version = FLEET_ROW_VERSION;
-    if (row->kind == FLEET_REPORT && report->stray_databases.len > 0) {
+    if (row->kind == FLEET_REPORT && report->stray_databases.len + report->stray_files.len > 0) {
         version = LEVEL_SIXTH;
     } else if (row->kind == FLEET_REPORT && report->ports.len + report->token_hash.len > 0) {
         version = LEVEL_FOURTH;

@@ -45,7 +45,7 @@ enum {
     FLEET_CMD_VOLUMES = 0x1912,           /* see fleet_volume.h */
     FLEET_CMD_PAUSE = 0x1913,        /* a FLEET_STOP order that also writes a FLEET_PAUSE row */
     FLEET_CMD_DEPLOY_SIXTH = 0x1914, /* a DEPLOY whose manifest may need feature level 6 */
-    /* a REPORT_PORTS with `stray_databases` and `captured_volume` */
+    /* a REPORT_PORTS with `stray_databases`, `stray_files` and `captured_volume` */
     FLEET_CMD_REPORT_STRAY = 0x1915
 };
 
@@ -306,9 +306,10 @@ struct fleet_instance_report {
     struct bytes ports;
     /* The SHA-256 of the instance's token, or empty. Stored and dropped like `ports`. */
     struct bytes token_hash;
-    /* The paths of the databases outside volumes (rollout_stray.h). This field and the next need
-     * feature level 6: only a value of version 6 has them, and a restore drops them. */
+    /* The paths of the databases and other files outside volumes (rollout_stray.h). These fields
+     * need feature level 6: only a value of version 6 has them, and a restore drops them. */
     struct bytes stray_databases;
+    struct bytes stray_files;
     struct bytes captured_volume; /* the volume into which they have been copied, or empty */
 };
 

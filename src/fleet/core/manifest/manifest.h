@@ -457,7 +457,7 @@ struct manifest {
     /* set by the node in edition 2: the entries of `needs` that name what another project owns */
     struct shape_list borrowed_needs;
     struct manifest_password password;
-    struct shape_list disposable; /* paths whose databases may be lost with an instance */
+    struct shape_list disposable; /* paths whose data may be lost with an instance */
 };
 
 static inline bool manifest_is_second_edition(const struct manifest *m)

@@ -265,7 +265,8 @@ static struct bytes find_discarded_database(struct rollout_service_evaluation *e
 {
     const struct rollout_release *candidate = eval->candidate;
     struct err_note note;
-    if (candidate->row.phase > FLEET_CANARY || rollout_has_run_before(eval, candidate)) {
+    if (!manifest_is_second_edition(candidate->manifest) || candidate->row.phase > FLEET_CANARY ||
+        rollout_has_run_before(eval, candidate)) {
         return BYTES_LITERAL("");
     }
     const enum err err =

@@ -1,4 +1,4 @@
-/* Finds the stray databases that a release would discard. See rollout_stray.h. */
+/* Finds the stray data that a release would discard. See rollout_stray.h. */
 #include "rollout/rollout_stray.h"
 
 #include "fleet/fleet_release.h"
@@ -15,6 +15,8 @@ struct stray_check {
     const struct fleet_release *release;
     const struct manifest *manifest;
     struct err_note *note;
+    uint32_t serving;          /* number of instances */
+    struct err_note shrinking; /* the warning if the release allows fewer instances */
 };
 
 bool rollout_stray_next(struct bytes *list, struct bytes *ret_path)
@@ -48,51 +50,72 @@ static bool has_volume(const struct manifest *m, struct bytes name)
     return found;
 }
 
+static enum err describe_loss(const struct stray_check *check, const struct fleet_row *row,
+                              bool is_replaced, struct err_note *note)
+{
+    const struct manifest *m = check->manifest;
+    const struct bytes volume = row->report.captured_volume;
+    const struct bytes database = find_needed_path(row->report.stray_databases, m);
+    const struct bytes path =
+        database.len > 0 ? database : find_needed_path(row->report.stray_files, m);
+    const bool may_reject = is_replaced && manifest_is_second_edition(m);
+    char id[FLEET_ID_MAX];
+    if (path.len == 0 || has_volume(m, volume)) {
+        return ERR_OK;
+    }
+    (void)fleet_instance_id(row->name, row->number, id);
+    if (volume.len > 0) {
+        return err_note_set(note, may_reject ? ERR_CONFLICT : ERR_OK,
+                            "%.*s of %s was copied into the volume %.*s: add it to \"volumes\"",
+                            BYTES_PRINT(path), id, BYTES_PRINT(manifest_short_volume(m, volume)));
+    }
+    if (may_reject && database.len > 0) {
+        return err_note_set(note, ERR_CONFLICT,
+                            "the database %.*s is outside every volume, and would be lost: run "
+                            "flotilla volume capture %s VOLUME, or list the path in \"disposable\"",
+                            BYTES_PRINT(path), id);
+    }
+    return err_note_set(note, ERR_OK,
+                        "this deployment discards data that %s keeps outside every volume, such as "
+                        "%.*s: save it with flotilla volume capture, or list it in \"disposable\"",
+                        id, BYTES_PRINT(path));
+}
+
 /* Canaries and the instances of failed releases do not count, because a rollback discards their
  * data too. */
 static enum err check_instance(void *context, const struct fleet_row *row)
 {
-    const struct stray_check *check = context;
-    const struct fleet_instance_report *report = &row->report;
-    const struct bytes path = find_needed_path(report->stray_databases, check->manifest);
+    struct stray_check *check = context;
     struct fleet_row instance;
     struct fleet_row running;
-    char id[FLEET_ID_MAX];
-    if (path.len == 0 || fleet_state_is_final(report->state) ||
-        has_volume(check->manifest, report->captured_volume)) {
+    if (fleet_state_is_final(row->report.state)) {
         return ERR_OK;
     }
-    TRY(fleet_get_row(check->txn, FLEET_INSTANCE, row->name, row->number, &instance));
-    if (instance.instance.desired != FLEET_SERVING) {
+    enum err err = fleet_get_row(check->txn, FLEET_INSTANCE, row->name, row->number, &instance);
+    if (err != ERR_OK || instance.instance.desired != FLEET_SERVING) {
+        return err_ignore(err, ERR_NOT_FOUND);
+    }
+    check->serving++;
+    if (row->report.stray_databases.len + row->report.stray_files.len == 0) {
         return ERR_OK;
     }
-    TRY(fleet_get_row(check->txn, FLEET_RELEASE, row->name, instance.instance.release, &running));
-    if (running.release.phase < FLEET_PROMOTING || running.release.phase > FLEET_STABLE ||
-        (check->release != NULL &&
-         fleet_releases_share_instances(&running.release, check->release))) {
-        return ERR_OK;
+    err = fleet_get_row(check->txn, FLEET_RELEASE, row->name, instance.instance.release, &running);
+    if (err != ERR_OK || running.release.phase < FLEET_PROMOTING ||
+        running.release.phase > FLEET_STABLE) {
+        return err_ignore(err, ERR_NOT_FOUND);
     }
-    (void)fleet_instance_id(row->name, row->number, id);
-    if (report->captured_volume.len > 0) {
-        return err_note_set(
-            check->note, ERR_CONFLICT,
-            "the database %.*s of %s was copied into the volume %.*s: add it to \"volumes\"",
-            BYTES_PRINT(path), id,
-            BYTES_PRINT(manifest_short_volume(check->manifest, report->captured_volume)));
-    }
-    return err_note_set(check->note, ERR_CONFLICT,
-                        "the database %.*s is outside every volume, and would be lost: run "
-                        "flotilla volume capture %s VOLUME, or list the path in \"disposable\"",
-                        BYTES_PRINT(path), id);
+    const bool is_replaced =
+        check->release == NULL || !fleet_releases_share_instances(&running.release, check->release);
+    return describe_loss(check, row, is_replaced, is_replaced ? check->note : &check->shrinking);
 }
 
 enum err rollout_stray_check(struct table_txn *txn, const struct fleet_release *release,
                              const struct manifest *manifest, struct err_note *note)
 {
-    struct stray_check check = {txn, release, manifest, note};
-    return manifest_is_second_edition(manifest)
-               ? err_ignore(
-                     fleet_each_row(txn, FLEET_REPORT, manifest->name, check_instance, &check),
-                     ERR_NOT_FOUND)
-               : ERR_OK;
+    struct stray_check check = {.txn = txn, .release = release, .manifest = manifest, .note = note};
+    TRY(fleet_each_row(txn, FLEET_REPORT, manifest->name, check_instance, &check));
+    if (check.shrinking.text[0] != '\0' && check.serving > manifest->scale.max) {
+        *note = check.shrinking;
+    }
+    return ERR_OK;
 }

@@ -69,6 +69,7 @@ struct container {
     size_t volume_count;
     struct container_primary primary; /* valid if the spec has a `network_pid` */
     struct image_layer_fds layers;    /* held open so that no layer is removed between runs */
+    bool keeps_layer;                 /* the next run gets the writable layer of the last one */
 };
 
 struct container_start_options {

@@ -312,9 +312,11 @@ static enum err recreate_and_mount_rootfs(struct container_oci_bundle *bundle,
         !make_directory(container->tag, 0700) || chdir(container->tag) != 0) {
         return explain_failed_write(note);
     }
+    const bool is_kept = container->keeps_layer && rename(upper, "kept") == 0;
     (void)file_tree_remove("run", NULL);
-    if (!make_directory("state", 0700) || mkdir("run", 0700) != 0 || mkdir(upper, 0755) != 0 ||
-        mkdir(work, 0700) != 0 || chdir("run") != 0 || mkdir(CONTAINER_ROOTFS, 0755) != 0) {
+    if (!make_directory("state", 0700) || mkdir("run", 0700) != 0 ||
+        (is_kept ? rename("kept", upper) : mkdir(upper, 0755)) != 0 || mkdir(work, 0700) != 0 ||
+        chdir("run") != 0 || mkdir(CONTAINER_ROOTFS, 0755) != 0) {
         return explain_failed_write(note);
     }
     /* Even under no_new_privs, the kernel rejects a program that requires a capability which the

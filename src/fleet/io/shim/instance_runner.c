@@ -357,6 +357,7 @@ void runner_apply_server_request(struct instance_runner *runner,
         enum err err = instance_context_apply_limits(&runner->context, NULL);
         (void)err; /* on failure the instance keeps its current limits */
     }
+    stray_note_readiness(runner, control);
     spool_acknowledge(&runner->spool, control->acknowledged);
 }
 
@@ -558,8 +559,7 @@ static void on_run_finished(struct instance_runner *runner)
     }
     if (status->captured_volume.len > 0 && !runner->control.stop) {
         buf_clear(&runner->text);
-        add_notice_to_output(runner, "the databases were copied into a volume: deploy a release "
-                                     "that uses it");
+        add_notice_to_output(runner, "the data was copied into a volume: deploy a release with it");
         status->cause = SHIM_NOT_ENDED;
         runner->until = CLK_NEVER;
         enter_state(runner, SHIM_BACKING_OFF);

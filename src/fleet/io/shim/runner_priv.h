@@ -141,9 +141,11 @@ struct running_probe {
     bool is_unreported;
 };
 
-/* The search for an instance's stray databases (rollout_stray.h), and their capture. */
+/* The search for an instance's stray databases and files (rollout_stray.h), and their capture. */
 struct stray_watch {
-    struct buf databases; /* the result of the last scan */
+    struct buf databases; /* the results of the last scan */
+    struct buf files;
+    uint32_t ready_run; /* the last run that was ready */
     clk_ns scan_at;
     size_t places_entered; /* by the scan in progress */
     bool is_in_shared_tmp;
@@ -328,8 +330,11 @@ void volumes_detach(struct instance_context *context);
 /* Both functions return false and set errno on failure. */
 bool volumes_exist(const struct instance_context *context);
 bool volumes_set_env_variables(const struct instance_context *context);
-/* Call this before each run. */
+/* Call this before each run. It decides whether a container keeps its writable layer. */
 void stray_begin_run(struct instance_runner *runner);
+/* Call this with each request of the server. */
+void stray_note_readiness(struct instance_runner *runner,
+                          const struct wire_control_request *control);
 /* Does the part of the scan that is due, and returns the time of the next part. */
 clk_ns stray_step(struct instance_runner *runner);
 /* Starts a capture (exec.h) that talks over the socket `caller`. The socket is borrowed. */

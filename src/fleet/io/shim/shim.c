@@ -62,7 +62,7 @@ static struct shim *add_shim(struct shim_manager *shims, struct bytes name)
     shim->state_lock = -1;
     memcpy(shim->name, name.data, name.len);
     buf_init(&shim->metadata, 2 * (size_t)SHIM_METADATA_MAX);
-    buf_init(&shim->text, 3 * (size_t)SHIM_TEXT_MAX);
+    buf_init(&shim->text, 4 * (size_t)SHIM_TEXT_MAX);
     list_push_back(&shims->all, &shim->in_all);
     link_schedule_io(shim);
     return shim;
@@ -473,6 +473,15 @@ void shim_request_status(struct shim *shim)
 void shim_request_usage_measurement(struct shim *shim)
 {
     mark_control_request_dirty(shim)->measure = shim_time_since_boot();
+}
+
+void shim_note_ready(struct shim *shim, bool is_probed, bool keeps_data)
+{
+    if (shim->control.ready_run != shim->status.starts) {
+        mark_control_request_dirty(shim)->ready_run = shim->status.starts;
+        shim->control.is_probed = is_probed;
+        shim->control.keeps_data = keeps_data;
+    }
 }
 
 void shim_run_probe(struct shim *shim, uint32_t probe, struct bytes command, clk_ns timeout)

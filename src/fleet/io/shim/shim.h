@@ -214,6 +214,7 @@ struct shim_status {
     bool is_unused;               /* see volume_is_unused; only with `watches_clients` */
     bool is_frozen;               /* true while a capture has stopped the processes */
     struct bytes stray_databases; /* see rollout_stray.h */
+    struct bytes stray_files;
     /* The volume of a finished capture. The instance then stays in SHIM_BACKING_OFF. */
     struct bytes captured_volume;
 };
@@ -315,6 +316,9 @@ void shim_request_status(struct shim *shim);
 /* Requests a measurement of resource usage. on_change is then called with new values of `measured`,
  * `cpu` and `memory`. */
 void shim_request_usage_measurement(struct shim *shim);
+/* Ends the start-up of the current run, after which new files count as stray. With `keeps_data`, a
+ * container that has stray data keeps its writable layer for the next runs. */
+void shim_note_ready(struct shim *shim, bool is_probed, bool keeps_data);
 /* Runs a health probe command in the same environment as the instance. `probe` must be below
  * SHIM_PROBES. on_probed is called once, unless the run ends or the same probe is requested again
  * first. Does nothing unless the state is SHIM_RUNNING. For a container, `command` may also be a

@@ -412,8 +412,9 @@ struct shim_origin shim_find_origin(const struct shim *shim)
 static void keep_status_texts(struct shim *shim)
 {
     struct shim_status *status = &shim->status;
-    struct bytes *texts[] = {&status->text, &status->stray_databases, &status->captured_volume};
-    const size_t limits[] = {SHIM_TEXT_MAX, SHIM_TEXT_MAX, MANIFEST_NAME_MAX};
+    struct bytes *texts[] = {&status->text, &status->stray_databases, &status->stray_files,
+                             &status->captured_volume};
+    const size_t limits[] = {SHIM_TEXT_MAX, SHIM_TEXT_MAX, SHIM_TEXT_MAX, MANIFEST_NAME_MAX};
     buf_done(&shim->text);
     for (size_t i = 0; i < COUNT_OF(texts); i++) {
         texts[i]->len = texts[i]->len <= limits[i] ? texts[i]->len : 0;

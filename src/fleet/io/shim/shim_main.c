@@ -261,6 +261,7 @@ static enum err send_status_if_changed(struct shim_process *self)
     status->dropped = spool->dropped;
     status->is_traffic_recognized = runner->context.is_traffic_recognized;
     status->stray_databases = buf_bytes(&runner->stray.databases);
+    status->stray_files = buf_bytes(&runner->stray.files);
     if (status->pid == 0) {
         status->text = output_tail_get(&runner->text);
     }

@@ -27,8 +27,11 @@
 #define SCAN_PAUSE       CLK_S(5)
 #define SCAN_PAUSE_EARLY CLK_MS(500) /* programs usually create their database when they start */
 #define SCAN_EARLY_FOR   CLK_S(15)
+#define UNPROBED_STARTUP CLK_S(15) /* of an instance that is ready without a probe */
 
 enum {
+    /* A kept layer may itself prevent the start, as with a stale PID file. */
+    RUNS_ON_KEPT_LAYER = 3,
     SCAN_ENTRIES_AT_ONCE = 512,
     SCAN_PAUSE_FACTOR = 250 /* a scan is followed by a pause of this many times its CPU time */
 };
@@ -228,7 +231,7 @@ bool volumes_set_env_variables(const struct instance_context *context)
     return ok;
 }
 
-/* ---- stray databases ------------------------------------------------------------------------- */
+/* ---- stray databases and files --------------------------------------------------------------- */
 
 /* The places that a scan visits, in this order. A container's tmpfs mounts follow them. */
 enum stray_place {
@@ -253,7 +256,7 @@ static bool enter_place_of_container(struct instance_runner *runner, size_t plac
         container_format_storage_dir(runner->context.tag, path);
         int storage = open(path, FILE_TREE_DIR_FLAGS);
         volume_stray_enter(scan, storage, place == PLACE_STATE ? "state" : "run/upper",
-                           bytes_of_str(place == PLACE_STATE ? CONTAINER_STATE "/" : "/"));
+                           bytes_of_str(place == PLACE_STATE ? CONTAINER_STATE "/" : "/"), false);
         wire_close_fd(&storage);
     }
     struct bytes list = runner->context.spec.container.tmpfs;
@@ -268,7 +271,7 @@ static bool enter_place_of_container(struct instance_runner *runner, size_t plac
         int root = container_open_root(runner->main.pid);
         int dir = writable_open_directory(root, bytes_from(target, 1), false);
         (void)snprintf(path, sizeof(path), "%.*s/", BYTES_PRINT(target));
-        volume_stray_enter(scan, dir, ".", bytes_of_str(path));
+        volume_stray_enter(scan, dir, ".", bytes_of_str(path), true);
         wire_close_fd(&dir);
         wire_close_fd(&root);
     }
@@ -282,19 +285,20 @@ static bool enter_place_of_process(struct instance_runner *runner, size_t place)
     char path[PATH_MAX];
     runner->stray.is_in_shared_tmp = false;
     if (place == PLACE_STATE && context->state != NULL) {
-        volume_stray_enter(scan, AT_FDCWD, context->state, BYTES_LITERAL(ROLLOUT_STRAY_STATE "/"));
+        volume_stray_enter(scan, AT_FDCWD, context->state, BYTES_LITERAL(ROLLOUT_STRAY_STATE "/"),
+                           false);
     } else if (place == PLACE_FILES && context->spec.dir.len > 0 && !has_mount_namespace(context)) {
-        volume_stray_enter(scan, context->dir, ".", BYTES_LITERAL(""));
+        volume_stray_enter(scan, context->dir, ".", BYTES_LITERAL(""), false);
     } else if (place == PLACE_FILES && context->state != NULL) {
         (void)snprintf(path, sizeof(path), "%s" RUNNER_PRIVATE_SUFFIX, context->state);
-        volume_stray_enter(scan, AT_FDCWD, path, BYTES_LITERAL(""));
+        volume_stray_enter(scan, AT_FDCWD, path, BYTES_LITERAL(""), false);
     } else if (place == PLACE_TMP && context->spec.private_tmp && has_mount_namespace(context)) {
         volume_stray_enter(scan, context->mount_fds.fds[MOUNT_FD_ROOT], "tmp",
-                           BYTES_LITERAL("/tmp/"));
+                           BYTES_LITERAL("/tmp/"), true);
     } else if ((place == PLACE_TMP || place == PLACE_VAR_TMP) && context->user.is_allocated) {
         const char *shared = RUNNER_TEMPORARY_DIRS[place - PLACE_TMP];
         (void)snprintf(path, sizeof(path), "%s/", shared);
-        volume_stray_enter(scan, AT_FDCWD, shared, bytes_of_str(path));
+        volume_stray_enter(scan, AT_FDCWD, shared, bytes_of_str(path), true);
         runner->stray.is_in_shared_tmp = true;
     }
     return place < PLACE_TMPFS;
@@ -349,16 +353,16 @@ static void finish_scan(struct instance_runner *runner)
 {
     const struct instance_context *context = &runner->context;
     struct stray_watch *watch = &runner->stray;
-    BUF_LOCAL(found, SHIM_TEXT_MAX);
+    BUF_LOCAL(databases, SHIM_TEXT_MAX);
+    BUF_LOCAL(files, SHIM_TEXT_MAX);
     if (!container_spec_is_set(&context->spec.container) && !context->user.is_allocated) {
         visit_open_files(runner);
     }
-    volume_stray_finish(&watch->scan, &found);
-    if (!bytes_eq(buf_bytes(&found), buf_bytes(&watch->databases))) {
-        buf_clear(&watch->databases);
-        CHECK_OK(buf_append(&watch->databases, buf_bytes(&found)));
-        runner->is_unreported = true;
-    }
+    CHECK_OK(buf_append(&databases, buf_bytes(&watch->databases)));
+    CHECK_OK(buf_append(&files, buf_bytes(&watch->files)));
+    volume_stray_finish(&watch->scan, &watch->databases, &watch->files);
+    runner->is_unreported |= !bytes_eq(buf_bytes(&databases), buf_bytes(&watch->databases)) ||
+                             !bytes_eq(buf_bytes(&files), buf_bytes(&watch->files));
     if (runner->status.is_unused && container_has_had_client(runner->main.pid)) {
         volume_mark_used(context->volumes);
         runner->status.is_unused = false;
@@ -388,6 +392,15 @@ static bool scan_next_entries(struct instance_runner *runner)
     return false;
 }
 
+/* Ends the scan in progress, and makes a whole one. Returns true if that one has found data. */
+static bool scan_now(struct instance_runner *runner)
+{
+    for (int scans = runner->stray.places_entered == 0; scans < 2;) {
+        scans += scan_next_entries(runner);
+    }
+    return runner->stray.databases.len + runner->stray.files.len > 0;
+}
+
 static clk_ns read_cpu_time(void)
 {
     struct timespec time = {0};
@@ -401,12 +414,34 @@ void stray_begin_run(struct instance_runner *runner)
     struct stray_watch *watch = &runner->stray;
     if (runner->status.starts == 0) {
         buf_init(&watch->databases, SHIM_TEXT_MAX);
+        buf_init(&watch->files, SHIM_TEXT_MAX);
         watch->scan.disposable = spec->disposable;
         (void)clock_gettime(CLOCK_REALTIME_COARSE, &watch->scan.started);
     }
+    const bool has_data = watch->ready_run > 0 && scan_now(runner);
+    runner->context.container.keeps_layer =
+        has_data && runner->control.keeps_data &&
+        runner->status.starts < watch->ready_run + RUNS_ON_KEPT_LAYER;
+    watch->scan.started_up = (struct timespec){0};
     watch->scan_at = shim_time_since_boot() + SCAN_PAUSE_EARLY;
     runner->status.is_unused = spec->watches_clients && spec->volume_count > 0 &&
                                volume_is_unused(runner->context.volumes);
+}
+
+void stray_note_readiness(struct instance_runner *runner,
+                          const struct wire_control_request *control)
+{
+    struct stray_watch *watch = &runner->stray;
+    if (control->ready_run != runner->status.starts || control->ready_run == watch->ready_run) {
+        return;
+    }
+    const clk_ns age = shim_time_since_boot() - runner->status.started;
+    watch->ready_run = control->ready_run;
+    runner->control.keeps_data = control->keeps_data;
+    (void)clock_gettime(CLOCK_REALTIME, &watch->scan.started_up);
+    if (!control->is_probed && age < UNPROBED_STARTUP) {
+        watch->scan.started_up.tv_sec += (time_t)((UNPROBED_STARTUP - age) / CLK_S(1));
+    }
 }
 
 clk_ns stray_step(struct instance_runner *runner)
@@ -503,22 +538,19 @@ void stray_start_capture(struct instance_runner *runner, const struct wire_captu
         return;
     }
     const bool is_frozen = launch_freeze_descendants();
-    /* The second scan begins after the freeze, so it misses nothing. */
-    for (int scans = 0; is_frozen && scans < 2;) {
-        scans += scan_next_entries(runner);
-    }
+    const bool has_data = is_frozen && scan_now(runner);
     int root = container_spec_is_set(&runner->context.spec.container)
                    ? container_open_root(runner->main.pid)
                    : -1;
-    const pid_t pid = is_frozen && watch->databases.len > 0 ? fork() : -1;
+    const pid_t pid = has_data ? fork() : -1;
     if (pid == 0) {
         run_capture(runner, request->directory, root, caller);
     }
     wire_close_fd(&root);
     if (pid < 0) {
         launch_resume_descendants();
-        (void)send_capture_result(caller, watch->databases.len == 0
-                                              ? "the instance has no database outside volumes"
+        (void)send_capture_result(caller, is_frozen && !has_data
+                                              ? "the instance has no data outside volumes"
                                               : "the instance cannot be paused: try again");
         return;
     }

@@ -41,6 +41,8 @@ static const struct wire_message_field FIELDS[] = {
     MESSAGE_NUMBER(WIRE_CONTROL, control.lease_from), MESSAGE_NUMBER(WIRE_CONTROL, control.measure),
     MESSAGE_NUMBER(WIRE_CONTROL, control.read), MESSAGE_NUMBER(WIRE_CONTROL, control.acknowledged),
     MESSAGE_NUMBER(WIRE_CONTROL, control.status_request), MESSAGE_NUMBER(WIRE_CONTROL, control.node_memory),
+    MESSAGE_NUMBER(WIRE_CONTROL, control.ready_run), MESSAGE_NUMBER(WIRE_CONTROL, control.is_probed),
+    MESSAGE_NUMBER(WIRE_CONTROL, control.keeps_data),
 
     MESSAGE_NUMBER(WIRE_PROBE, probe.probe), MESSAGE_NUMBER(WIRE_PROBE, probe.serial), MESSAGE_NUMBER(WIRE_PROBE, probe.run),
     MESSAGE_NUMBER(WIRE_PROBE, probe.timeout), MESSAGE_TEXT(WIRE_PROBE, probe.text),
@@ -55,7 +57,7 @@ static const struct wire_message_field FIELDS[] = {
     STATUS(answered), STATUS(can_exec), STATUS(disk), STATUS(is_evicted), STATUS(can_exec_as),
     STATUS(has_listener), STATUS(is_traffic_recognized), STATUS(is_unused), STATUS(is_frozen),
     MESSAGE_TEXT(WIRE_STATUS, status.status.text), MESSAGE_TEXT(WIRE_STATUS, status.status.stray_databases),
-    MESSAGE_TEXT(WIRE_STATUS, status.status.captured_volume),
+    MESSAGE_TEXT(WIRE_STATUS, status.status.captured_volume), MESSAGE_TEXT(WIRE_STATUS, status.status.stray_files),
 
     SPEC(private_tmp), SPEC(variable_count), SPEC(socket_count), SPEC(limits.cpu),
     SPEC(limits.cpu_max), SPEC(limits.memory), SPEC(limits.pids), SPEC(when), SPEC(budget.restarts),

@@ -106,6 +106,9 @@ struct wire_control_request {
     uint64_t read;
     uint64_t acknowledged;
     uint64_t node_memory; /* as in struct shim_spec; a new server may have any other value */
+    uint32_t ready_run;   /* number of the last run that was ready */
+    bool is_probed;       /* that run has passed a readiness probe */
+    bool keeps_data;      /* see shim_note_ready */
 };
 
 /* Payload of the PROBE request and of its response, PROBED. */

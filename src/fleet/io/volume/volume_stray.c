@@ -12,6 +12,24 @@
 /* Directories in which tools and browsers keep databases of their own. */
 #define CACHE_DIRECTORIES "@(.cache|.pki|.mypy_cache|puppeteer_dev_*|playwright_*|*.org.chromium.*)"
 
+/* Celery's scheduler only notes when its tasks have run, in SQLite from Python 3.13. */
+#define CELERY_SCHEDULE "@(*celerybeat-schedule|" ROLLOUT_STRAY_STATE "/schedule)*"
+
+/* clang-format off */
+/* Directories whose ordinary files nobody keeps. A pattern with a slash matches the whole path. */
+static const char *const SCRATCH_DIRECTORIES[] = {
+    "*cache", "*caches", "cache[-_.]*", "__pycache__", "tmp", ".tmp", "temp", "log", "logs",
+    "*session", "*sessions", "pids", "locks", "compiled", "templates_c", "node_modules",
+    "site-packages", ".next", ".nuxt", ".npm", ".m2", ".gradle", ".java", ".pm2", ".streamlit",
+    "configstore", "*storage/framework", "*/work/Catalina", "*/.config/go", "/run", "/var/run",
+    "/var/lib/apt", "/var/lib/dpkg", "/var/lib/nginx"};
+static const char *const SCRATCH_FILES[] = {
+    "*.log", "*.log.*", "*[-_]log", "*.out", "*.pid", "*.lock", "*.lck", "*.tmp", "*.temp",
+    "*.part", "*.swp", "*.cache", "*.pyc", "*.class", "sess_*", ".*history", ".lesshst", ".viminfo",
+    ".wget-hsts", "core", "core.[0-9]*", "*heartbeat*", "*[-.]wal", "*-shm", "*-journal",
+    "*.trace.db"};
+/* clang-format on */
+
 enum {
     HEADER_BYTES = 32,
     SECTOR_BYTES = 512 /* the files of HEADERS consist of whole sectors */
@@ -92,31 +110,60 @@ static bool list_covers(struct bytes list, struct bytes path)
     return found;
 }
 
-static void add_path(struct volume_stray_scan *scan, struct bytes path)
+static struct bytes paths_of(const struct volume_stray_list *list)
 {
-    if (list_covers(scan->disposable, path) ||
-        list_covers(bytes_of(scan->found, scan->found_len), path)) {
+    return bytes_of(list->paths, list->len);
+}
+
+static void add_path(const struct volume_stray_scan *scan, struct volume_stray_list *to,
+                     struct bytes path)
+{
+    if (list_covers(scan->disposable, path) || list_covers(paths_of(to), path) ||
+        fnmatch(CELERY_SCHEDULE, scan->path, FNM_EXTMATCH) == 0) {
         return;
     }
-    if (scan->found_len + path.len < sizeof(scan->found)) {
-        bytes_copy(scan->found + scan->found_len, path);
-        text_hide_controls((uint8_t *)scan->found + scan->found_len, path.len);
-        scan->found_len += path.len;
-        scan->found[scan->found_len++] = '\n';
+    if (to->len + path.len < sizeof(to->paths)) {
+        bytes_copy(to->paths + to->len, path);
+        text_hide_controls((uint8_t *)to->paths + to->len, path.len);
+        to->len += path.len;
+        to->paths[to->len++] = '\n';
         return;
     }
     size_t len = 0;
-    while (len < min_u64(path.len, sizeof(scan->rest) - 1) &&
-           (!scan->has_rest || (uint8_t)scan->rest[len] == path.data[len])) {
-        scan->rest[len] = (char)path.data[len];
+    while (len < min_u64(path.len, sizeof(to->rest) - 1) &&
+           (!to->has_rest || (uint8_t)to->rest[len] == path.data[len])) {
+        to->rest[len] = (char)path.data[len];
         len++;
     }
-    scan->rest[len] = '\0';
-    scan->has_rest = true;
+    to->rest[len] = '\0';
+    to->has_rest = true;
+}
+
+static bool matches_any(const char *const *patterns, size_t count, const char *path,
+                        const char *name)
+{
+    bool found = false;
+    for (size_t i = 0; i < count && !found; i++) {
+        found = fnmatch(patterns[i], strchr(patterns[i], '/') ? path : name, FNM_CASEFOLD) == 0;
+    }
+    return found;
+}
+
+static bool is_user_file(const struct volume_stray_scan *scan, const struct file_tree_entry *entry)
+{
+    const struct stat *status = &entry->status;
+    bool is_new = scan->started_up.tv_sec > 0 && was_written(scan, status) &&
+                  volume_compare_times(status->st_mtim, scan->started_up) > 0;
+    for (struct bytes list = scan->known_files, known;
+         !is_new && rollout_stray_next(&list, &known);) {
+        is_new = bytes_eq_str(known, scan->path);
+    }
+    return is_new && !matches_any(SCRATCH_FILES, COUNT_OF(SCRATCH_FILES), scan->path, entry->name);
 }
 
 /* `scan->path` is the path of the entry. */
-static void examine_file(struct volume_stray_scan *scan, const struct file_tree_entry *entry)
+static void examine_file(struct volume_stray_scan *scan, const struct file_tree_entry *entry,
+                         bool is_scratch)
 {
     const struct bytes path = bytes_of_str(scan->path);
     const size_t name_len = strlen(entry->name);
@@ -124,17 +171,20 @@ static void examine_file(struct volume_stray_scan *scan, const struct file_tree_
         return;
     }
     if (marks_database_directory(entry) && was_written(scan, &entry->status)) {
-        add_path(scan,
+        add_path(scan, &scan->databases,
                  path.len > name_len + 1 ? bytes_of(path.data, path.len - name_len - 1) : path);
     } else if (entry->status.st_size % SECTOR_BYTES == 0 &&
                (was_written(scan, &entry->status) || has_write_ahead_log(entry)) &&
                has_database_header(entry)) {
-        add_path(scan, path);
+        add_path(scan, &scan->databases, path);
+    } else if (!is_scratch && is_user_file(scan, entry) &&
+               !list_covers(scan->known_databases, path)) {
+        add_path(scan, &scan->files, path);
     }
 }
 
 void volume_stray_enter(struct volume_stray_scan *scan, int parent, const char *name,
-                        struct bytes prefix)
+                        struct bytes prefix, bool is_scratch)
 {
     struct stat status;
     if (fstatat(parent, name, &status, AT_SYMLINK_NOFOLLOW) == 0 &&
@@ -142,6 +192,7 @@ void volume_stray_enter(struct volume_stray_scan *scan, int parent, const char *
         file_tree_enter(&scan->walk, parent, name)) {
         scan->device = status.st_dev;
         scan->directory_len[0] = (uint16_t)prefix.len;
+        scan->is_scratch[0] = is_scratch;
     }
 }
 
@@ -154,10 +205,14 @@ void volume_stray_visit(struct volume_stray_scan *scan, const struct file_tree_e
     }
     memcpy(scan->path + start, entry->name, end - start + 1);
     if (!S_ISDIR(entry->status.st_mode)) {
-        examine_file(scan, entry);
+        examine_file(scan, entry, scan->is_scratch[entry->depth]);
     } else if (entry->status.st_dev == scan->device &&
                fnmatch(CACHE_DIRECTORIES, entry->name, FNM_EXTMATCH) != 0 &&
                file_tree_enter(&scan->walk, entry->parent, entry->name)) {
+        scan->is_scratch[entry->depth + 1] =
+            scan->is_scratch[entry->depth] ||
+            matches_any(SCRATCH_DIRECTORIES, COUNT_OF(SCRATCH_DIRECTORIES), scan->path,
+                        entry->name);
         scan->path[end] = '/';
         scan->directory_len[entry->depth + 1] = (uint16_t)(end + 1);
     }
@@ -169,20 +224,28 @@ void volume_stray_visit_path(struct volume_stray_scan *scan, struct bytes path)
     if (bytes_to_cstr(path, scan->path, sizeof(scan->path)) == ERR_OK &&
         fnmatch("*/" CACHE_DIRECTORIES "/*", scan->path, FNM_EXTMATCH) != 0 &&
         lstat(scan->path, &entry.status) == 0) {
-        examine_file(scan, &entry);
+        examine_file(scan, &entry, true);
     }
 }
 
-void volume_stray_finish(struct volume_stray_scan *scan, struct buf *to)
+static void finish_list(struct volume_stray_list *list, struct buf *to)
 {
     buf_clear(to);
-    CHECK_OK(buf_append(to, bytes_of(scan->found, scan->found_len)));
-    if (scan->has_rest) {
-        text_hide_controls((uint8_t *)scan->rest, strlen(scan->rest));
-        CHECK_OK(buf_printf(to, "%s*\n", scan->rest));
+    CHECK_OK(buf_append(to, paths_of(list)));
+    if (list->has_rest) {
+        text_hide_controls((uint8_t *)list->rest, strlen(list->rest));
+        CHECK_OK(buf_printf(to, "%s*\n", list->rest));
     }
-    scan->found_len = 0;
-    scan->has_rest = false;
+    list->len = 0;
+    list->has_rest = false;
+}
+
+void volume_stray_finish(struct volume_stray_scan *scan, struct buf *databases, struct buf *files)
+{
+    finish_list(&scan->databases, databases);
+    finish_list(&scan->files, files);
+    scan->known_databases = buf_bytes(databases);
+    scan->known_files = buf_bytes(files);
 }
 
 /* ---- packing --------------------------------------------------------------------------------- */
@@ -196,6 +259,10 @@ static struct bytes base_name(struct bytes path)
 static enum err check_source(const struct volume_stray_source *source, struct err_note *note)
 {
     const struct bytes directory = source->directory;
+    if (directory.len + source->databases.len == 0) {
+        return err_note_set(note, ERR_BAD_INPUT,
+                            "the instance has no database outside volumes: name a directory");
+    }
     for (struct bytes list = source->databases, path; rollout_stray_next(&list, &path);) {
         if (directory.len > 0 && !manifest_disposable_covers(directory, path)) {
             return err_note_set(note, ERR_BAD_INPUT, "the database %.*s is not in %.*s",

@@ -1,8 +1,10 @@
-/* Finds the stray databases (rollout_stray.h) among an instance's files, and packs them for a
+/* Finds the stray databases and files (rollout_stray.h) of an instance, and packs them for a
  * volume.
  *
- * A file counts if its header or its name identifies a database, and if it has been written since
- * it was unpacked or copied. All calls block. Names and contents are untrusted. */
+ * A file is a database if its header or its name says so, and if it has been written since it was
+ * unpacked or copied. Another file counts if it has been written after the instance's start-up,
+ * unless its path is typical of data that nobody keeps. All calls block. Names and contents are
+ * untrusted. */
 #ifndef VOLUME_VOLUME_STRAY_H
 #define VOLUME_VOLUME_STRAY_H
 
@@ -12,34 +14,45 @@
 #include <limits.h>
 
 enum {
-    /* Limit (bytes): The paths of an instance's databases outside volumes. Further ones are listed
-     * as one path that ends with `*`. */
-    VOLUME_STRAY_PATHS_MAX = 2048
+    /* Limit (bytes): The paths of an instance's databases outside volumes, and those of its other
+     * files there. Further ones are listed as one path that ends with `*`. */
+    VOLUME_STRAY_PATHS_MAX = 1024
 };
 
-/* Initialize with zeros, and set the first two members. */
-struct volume_stray_scan {
-    struct bytes disposable; /* the entries of that key, one per line */
-    struct timespec started; /* on the wall clock, before the instance could write */
-    struct file_tree_walk walk;
-    dev_t device;
-    uint16_t directory_len[FILE_TREE_DEPTH_MAX]; /* of the path of each open directory */
-    char path[PATH_MAX];
-    char found[VOLUME_STRAY_PATHS_MAX];
-    size_t found_len;
-    char rest[NAME_MAX]; /* the common beginning of the paths that `found` has no space for */
+struct volume_stray_list {
+    char paths[VOLUME_STRAY_PATHS_MAX];
+    size_t len;
+    char rest[NAME_MAX]; /* the common beginning of the paths that `paths` has no space for */
     bool has_rest;
 };
 
-/* Starts walking the directory `name` in `parent`. The paths in it begin with `prefix`. */
+/* Initialize with zeros. The caller sets the first three members. */
+struct volume_stray_scan {
+    struct bytes disposable;      /* the entries of that key, one per line */
+    struct timespec started;      /* on the wall clock, before the instance could write */
+    struct timespec started_up;   /* when the current run's start-up ends; zero if unknown */
+    struct bytes known_databases; /* the last list; it has the directories of databases */
+    struct bytes known_files;     /* the last list; a later start-up may rewrite these files */
+    struct file_tree_walk walk;
+    dev_t device;
+    uint16_t directory_len[FILE_TREE_DEPTH_MAX]; /* of the path of each open directory */
+    bool is_scratch[FILE_TREE_DEPTH_MAX];        /* only databases count in that directory */
+    char path[PATH_MAX];
+    struct volume_stray_list databases;
+    struct volume_stray_list files;
+};
+
+/* Starts walking the directory `name` in `parent`. The paths in it begin with `prefix`. With
+ * `is_scratch`, only databases count. */
 void volume_stray_enter(struct volume_stray_scan *scan, int parent, const char *name,
-                        struct bytes prefix);
+                        struct bytes prefix, bool is_scratch);
 /* Examines an entry of `scan->walk`, and enters it if it is a directory of the same file system. */
 void volume_stray_visit(struct volume_stray_scan *scan, const struct file_tree_entry *entry);
-/* Examines one file by its absolute path. */
+/* Examines whether the file at an absolute path is a database. */
 void volume_stray_visit_path(struct volume_stray_scan *scan, struct bytes path);
-/* Replaces the contents of `to` by the list of what was found, and prepares the next scan. */
-void volume_stray_finish(struct volume_stray_scan *scan, struct buf *to);
+/* Replaces the contents of both buffers by the lists of what was found, and prepares the next
+ * scan, which borrows those contents. */
+void volume_stray_finish(struct volume_stray_scan *scan, struct buf *databases, struct buf *files);
 
 struct volume_stray_source {
     struct bytes databases; /* the list */

@@ -216,8 +216,12 @@ enum err api_admission_resolve(struct api_admission *self, struct table_txn *txn
     }
     TRY(api_database_find_change(txn, self->release.manifest, &self->database));
     TRY(secret_manager_pin_versions(txn, self->arena, &self->release, note));
-    /* A dry run has no files, so it cannot tell whether the instances would be replaced. */
-    return self->dry ? ERR_OK : rollout_stray_check(txn, &self->release, m, note);
+    err = rollout_stray_check(txn, &self->release, m, &self->loss);
+    /* Without the files, nothing tells whether the instances would be replaced. */
+    if (err == ERR_CONFLICT && self->dry && !self->is_complete) {
+        return err_note_wrap(&self->loss, ERR_OK, "a new release would be rejected");
+    }
+    return err == ERR_CONFLICT ? err_note_set(note, err, "%s", self->loss.text) : err;
 }
 
 static enum err find_registered_service(void *context, struct table_txn *txn)

@@ -16,6 +16,7 @@ struct api_admission {
     const struct web_ask *request;
     struct arena *arena; /* holds the results */
     bool dry;
+    bool is_complete; /* a dry run has the file of the real request, and its artifacts */
     bool ignores_rivals;
     struct project_scope_options scope;
 
@@ -25,7 +26,8 @@ struct api_admission {
     struct api_database_change database; /* for api_database_check_version */
     struct bytes literal_variable;       /* see struct api_env_decision */
     struct err_note warning;             /* empty if there is none */
-    uint32_t newest;                     /* the number of the service's newest release */
+    struct err_note loss; /* a warning of stray data that the release discards, or empty */
+    uint32_t newest;      /* the number of the service's newest release */
     bool was_deployed;
     bool was_listed;   /* the newest release registers its instances in the service registry */
     bool was_withheld; /* the newest release has `withhold_registration` */

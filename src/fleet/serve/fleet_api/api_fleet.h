@@ -169,10 +169,12 @@ struct fleet_write_request {
     const char *result_field;
     uint32_t before;                     /* for a deploy: the newest release before the write */
     struct bytes literal_variable;       /* for a deploy: see struct api_env_decision */
-    const char *warning;                 /* NULL for none */
+    const char *warnings[2];             /* NULL or empty for none */
     const struct deploy_request *deploy; /* NULL for other writes */
 };
 
+/* Writes the field "warnings", unless all of them are NULL or empty. */
+void api_fleet_render_warnings(struct json_out *out, const char *const *warnings, size_t count);
 void api_fleet_respond_to_write(struct web_write *write, const struct node_result *result);
 
 /* Writes the field "backup" of a volume that is on the node `home`, and was created at the wall

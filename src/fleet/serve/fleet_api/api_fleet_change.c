@@ -39,6 +39,22 @@ enum {
     ORDER_BYTES_MAX = MANIFEST_NAME_MAX + FLEET_ARGUMENTS_MAX + 32
 };
 
+void api_fleet_render_warnings(struct json_out *out, const char *const *warnings, size_t count)
+{
+    size_t written = 0;
+    for (size_t i = 0; i < count; i++) {
+        if (warnings[i] != NULL && warnings[i][0] != '\0') {
+            if (written++ == 0) {
+                json_out_field_array(out, "warnings");
+            }
+            json_out_str(out, warnings[i]);
+        }
+    }
+    if (written > 0) {
+        json_out_array_end(out);
+    }
+}
+
 void api_fleet_respond_to_write(struct web_write *write, const struct node_result *result)
 {
     const struct fleet_write_request *self = CONTAINER_OF(write, struct fleet_write_request, write);
@@ -54,11 +70,7 @@ void api_fleet_respond_to_write(struct web_write *write, const struct node_resul
     if (self->literal_variable.len > 0) {
         json_out_field_bytes(&out, "literal_variable", self->literal_variable);
     }
-    if (self->warning != NULL) {
-        json_out_field_array(&out, "warnings");
-        json_out_str(&out, self->warning);
-        json_out_array_end(&out);
-    }
+    api_fleet_render_warnings(&out, self->warnings, COUNT_OF(self->warnings));
     web_send_json_object(&request, &out);
 }
 
@@ -95,9 +107,9 @@ static void start_action_write(const struct web_ask *request, const struct servi
         write->write.refused = api_fleet_reject;
         write->name = order->name;
         write->result_field = order->result_field;
-        write->warning = order->has_old_values ? OLD_VALUES_WARNING : NULL;
+        write->warnings[0] = order->has_old_values ? OLD_VALUES_WARNING : NULL;
         if (order->removes_auth) {
-            write->warning =
+            write->warnings[0] =
                 order->has_old_values ? AUTH_WARNING "; " OLD_VALUES_WARNING : AUTH_WARNING;
         }
         web_write_start(&write->write, encoded, kind, body);

@@ -40,6 +40,7 @@ static void respond_to_dry_run(const struct deploy_request *self)
     if (self->service.literal_variable.len > 0) {
         json_out_field_bytes(&out, "literal_variable", self->service.literal_variable);
     }
+    api_fleet_render_warnings(&out, (const char *[]){self->service.loss.text}, 1);
     json_out_key(&out, "file");
     out.err = manifest_show(&self->service.manifest, &out);
     web_send_json_object(request, &out);
@@ -70,7 +71,8 @@ static void propose_release(void *context)
         write->write.done = api_fleet_respond_to_write;
         write->write.refused = on_release_rejected;
         write->deploy = self;
-        write->warning = self->service.warning.text[0] != '\0' ? self->service.warning.text : NULL;
+        write->warnings[0] = self->service.warning.text;
+        write->warnings[1] = self->service.loss.text;
         write->name = self->service.manifest.name;
         write->result_field = "release";
         write->before = self->service.newest;

@@ -107,6 +107,15 @@ static enum err read_instance_status(struct table_txn *txn, const struct fleet_r
     return err;
 }
 
+static void render_paths(struct json_out *out, const char *key, struct bytes list)
+{
+    json_out_field_array(out, key);
+    for (struct bytes path; rollout_stray_next(&list, &path);) {
+        json_out_bytes(out, path);
+    }
+    json_out_array_end(out);
+}
+
 static void render_instance_report(struct json_out *out, const struct fleet_instance *instance,
                                    const struct fleet_instance_report *report)
 {
@@ -122,12 +131,9 @@ static void render_instance_report(struct json_out *out, const struct fleet_inst
                        report->cause != FLEET_NOT_ENDED ? FLEET_CAUSE_NAMES[report->cause] : "");
     json_out_field_u64(out, "exit_code", report->exit_code);
     json_out_field_bytes(out, "text", report->text);
-    if (report->stray_databases.len > 0) {
-        json_out_field_array(out, "databases_outside_volumes");
-        for (struct bytes list = report->stray_databases, path; rollout_stray_next(&list, &path);) {
-            json_out_bytes(out, path);
-        }
-        json_out_array_end(out);
+    if (report->stray_databases.len + report->stray_files.len > 0) {
+        render_paths(out, "databases_outside_volumes", report->stray_databases);
+        render_paths(out, "files_outside_volumes", report->stray_files);
         json_out_field_bytes(out, "captured_volume", report->captured_volume);
     }
 }

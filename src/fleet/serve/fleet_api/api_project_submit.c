@@ -42,6 +42,7 @@ struct project_request {
     bool dry;
     unsigned attempt;
     enum admit_who admitted;
+    bool discards_data;
     const char *blocked; /* the reason code of a conflict that a dry run only reports, or NULL */
     struct err_note conflict;
     uint32_t target; /* of a rollback */
@@ -255,7 +256,13 @@ static enum err plan_release(struct project_request *self, struct submitted_serv
     const struct manifest *m = &a->manifest;
     struct api_service_change *change = NULL;
     self->failed = manifest_short_name(m);
+    a->is_complete = (m->dir.len == 0 || a->release.artifact.len > 0) &&
+                     (!manifest_is_container(m) || m->image_blobs.count > 0);
     TRY(api_admission_resolve(a, self->page.txn, &self->job.note));
+    if (a->loss.text[0] != '\0') {
+        self->discards_data = true;
+        report_conflict(self, NULL, &a->loss);
+    }
     if (a->warning.text[0] != '\0') {
         report_conflict(self, NULL, &a->warning);
     }
@@ -528,6 +535,7 @@ static enum err plan_request(struct api_look *job, struct table_txn *txn)
     }
     json_out_array_end(&self->out);
     json_out_field_str(&self->out, "blocked", self->blocked != NULL ? self->blocked : "");
+    json_out_field_bool(&self->out, "discards_data", self->discards_data);
     json_out_field_u64(&self->out, "restores", self->target);
     return api_projects_render_changes(&self->page, &self->changes, API_CHANGES_PLANNED);
 }

@@ -225,6 +225,9 @@ static int request_rollback(const struct cli_work *work, uint64_t number, bool i
         if (cli_fleet_field_is(row, "change", "removed")) {
             (void)cli_anonymous_warn_of_action(work, client_text(row, "name"), CLI_ANONYMOUS_REMOVE,
                                                0);
+        } else if (cli_fleet_field_is_truthy(row, "restarts")) {
+            (void)cli_anonymous_warn_of_action(work, client_text(row, "name"), CLI_ANONYMOUS_STOP,
+                                               0);
         }
     }
     cli_fleet_print(work, "%s %s to deployment %u",

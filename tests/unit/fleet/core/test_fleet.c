@@ -172,6 +172,7 @@ static void a_report_stores_its_stray_databases(void **state)
                                   .report = {.created_index = w->index,
                                              .ports = BYTES_LITERAL("20001:80"),
                                              .stray_databases = BYTES_LITERAL("/tmp/a.db\n"),
+                                             .stray_files = BYTES_LITERAL("a.png\n"),
                                              .captured_volume = BYTES_LITERAL("data")}};
     OK(fleet_report_encode_begin(&w->body));
     OK(fleet_append_report_with_stray(&row, &w->body));
@@ -179,6 +180,7 @@ static void a_report_stores_its_stray_databases(void **state)
     const struct fleet_instance_report stored = read_row(w, FLEET_REPORT, 1).report;
     assert_true(bytes_eq(stored.ports, row.report.ports));
     assert_true(bytes_eq(stored.stray_databases, row.report.stray_databases));
+    assert_true(bytes_eq(stored.stray_files, row.report.stray_files));
     assert_true(bytes_eq(stored.captured_volume, row.report.captured_volume));
     send_report(w, row.report.created_index, FLEET_READY);
     assert_int_equal(read_row(w, FLEET_REPORT, 1).report.stray_databases.len, 0);
