@@ -179,22 +179,30 @@ static enum err scan_gateway_version(void *context, const struct traffic_version
 
 /* ---- the complete scan ----------------------------------------------------------------------- */
 
-static enum err scan_dirty_rows(struct changes *c, struct table_txn *txn)
+/* Runs before every scan, because a full one cannot tell which modes and settings have changed, or
+ * who has changed the members. */
+static enum err scan_dirty_settings(struct changes *c, struct table_txn *txn)
 {
     struct changes_dirty_row one;
     for (struct reader notes = reader_of(buf_bytes(&c->dirty_rows));
          changes_next_dirty_row(&notes, &one);) {
-        if (one.table == TABLE_MEMBERS) {
-            changes_merge_author(c, &c->members_who, one.who);
-        }
-    }
-    struct reader notes = reader_of(buf_bytes(&c->dirty_rows));
-    while (changes_next_dirty_row(&notes, &one)) {
         if (one.table == TABLE_MODES) {
             TRY(scan_service_mode(c, txn, one.key, one.who));
         } else if (one.table == TABLE_SETTINGS) {
             TRY(scan_setting(c, txn, one.key, one.who));
-        } else if (one.table == TABLE_FLEET) {
+        } else if (one.table == TABLE_MEMBERS) {
+            changes_merge_author(c, &c->members_who, one.who);
+        }
+    }
+    return ERR_OK;
+}
+
+static enum err scan_dirty_rows(struct changes *c, struct table_txn *txn)
+{
+    struct changes_dirty_row one;
+    struct reader notes = reader_of(buf_bytes(&c->dirty_rows));
+    while (changes_next_dirty_row(&notes, &one)) {
+        if (one.table == TABLE_FLEET) {
             TRY(changes_scan_deployment(c, txn, &one));
         } else if (one.table == TABLE_MEMBERS) {
             TRY(member_each_row(txn, scan_member, c));
@@ -216,6 +224,9 @@ enum err changes_scan(struct changes *c, struct table_txn *txn)
 {
     enum err err = table_applied_time(txn, &c->time_ms);
     c->scan_number++;
+    if (err == ERR_OK) {
+        err = scan_dirty_settings(c, txn);
+    }
     if (err == ERR_OK) {
         err = c->all_changed ? scan_all_rows(c, txn) : scan_dirty_rows(c, txn);
     }
