@@ -387,6 +387,21 @@ def a_short_name_in_a_dockerfile_means_docker_hub():
         has(deploy(fleet, {"build": "context"}, "--builder", "buildah", **how), "no changes")
 
 
+def buildah_builds_a_dockerfile_with_newer_options() -> None:
+    with cluster() as fleet:
+        context = fleet.root / "context"
+        with tarfile.open(fileobj=io.BytesIO(images.busybox().tar())) as base:
+            base.extractall(context / "base")
+        (context / "word").write_text("mounted\n")
+        (context / "Dockerfile").write_text("FROM scratch AS first\nCOPY --link base /\nWORKDIR /app\nFROM first\n"
+                                            "HEALTHCHECK --interval=1s \\\r\n  --start-interval=1s CMD true\n"
+                                            "RUN --mount=type=bind,source=word,target=one \\\n"
+                                            "    --mount=type=bind,dst=./two,source=word echo $(cat /app/one /app/two) >/words\n"
+                                            "CMD cat /words; exec sleep 999\n")
+        deploy(fleet, {"build": "context"}, "--builder", "buildah", **builder_settings(fleet))
+        wait_line(fleet, "mounted mounted")
+
+
 class MeteredRegistry(http.server.BaseHTTPRequestHandler):
     """Serves `server.image` with bearer tokens. As Docker Hub does, counts each GET of a manifest as a pull."""
 
@@ -574,7 +589,8 @@ CASES = [
     a_full_disk_leaves_the_running_release_alone,
     an_interrupted_deployment_leaves_nothing_behind,
     a_registry_is_used_with_the_users_login,
-    a_short_name_in_a_dockerfile_means_docker_hub,
+    buildah_builds_a_dockerfile_with_newer_options,
+         a_short_name_in_a_dockerfile_means_docker_hub,
     an_image_that_the_cluster_has_costs_no_pull,
     status_mentions_a_newer_image_of_a_database,
     archives_and_builds_are_deployed,

@@ -1,6 +1,8 @@
 /* Builds an image with the user's buildah, podman or docker. The builder keeps its cache, so
  * unchanged sources give the same image. */
+#include "bytes/buf_local.h"
 #include "file/file.h"
+#include "file/file_replace.h"
 #include "image/image_priv.h"
 #include "text/text.h"
 
@@ -128,6 +130,33 @@ static void resolve_short_names(const struct image *image, struct build_command 
     buf_done(&settings);
 }
 
+/* Gives buildah or podman a copy of the Dockerfile, if they could not build the original (see
+ * image_dockerfile.c). Returns false if they get none. They report a file that cannot be read. */
+static bool use_adapted_dockerfile(const struct image *image, struct build_command *command)
+{
+    struct bytes name = image->request.manifest->build.file;
+    char path[IMAGE_PATH_MAX];
+    (void)snprintf(path, sizeof(path), "%s/Containerfile", command->context);
+    if (name.len == 0) {
+        name = bytes_of_str(access(path, F_OK) == 0 ? "Containerfile" : "Dockerfile");
+    }
+    BUF_LOCAL(original, IMAGE_CONFIG_BYTES_MAX);
+    BUF_LOCAL(adapted, SIZE_MAX);
+    const int len = snprintf(path, sizeof(path), "%s/%.*s",
+                             name.data[0] == '/' ? "" : command->context, BYTES_PRINT(name));
+    const char *copy = image_temp_path(image, "", "Dockerfile", command->path);
+    if (len >= PATH_MAX || file_read(path, &original, NULL) != ERR_OK ||
+        image_adapt_dockerfile(buf_bytes(&original), &adapted) != ERR_OK ||
+        bytes_eq(buf_bytes(&adapted), buf_bytes(&original)) ||
+        file_replace(copy, buf_bytes(&adapted), FILE_PRIVATE_SYNCED, NULL) != ERR_OK) {
+        return false;
+    }
+    add_option(command, "--file=", bytes_of_str(copy));
+    (void)snprintf(path + len, sizeof(path) - (size_t)len, ".dockerignore");
+    add_option(command, "--ignorefile=", bytes_of_str(access(path, F_OK) == 0 ? path : ""));
+    return true;
+}
+
 static bool run_build(const struct image *image, const char *builder, struct build_command *command)
 {
     const struct manifest *m = image->request.manifest;
@@ -145,7 +174,9 @@ static bool run_build(const struct image *image, const char *builder, struct bui
     add_option(command, "--platform=linux/", bytes_of_str(image->request.architecture));
     add_option(command,
                "--iidfile=", bytes_of_str(image_temp_path(image, "", "id", command->path)));
-    add_option(command, "--file=", m->build.file);
+    if (is_docker || !use_adapted_dockerfile(image, command)) {
+        add_option(command, "--file=", m->build.file);
+    }
     add_option(command, "--target=", m->build.target);
     add_option(command, "--tag=", m->image);
     for (size_t i = 0; i < m->build.args.count; i++) {
