@@ -259,8 +259,8 @@ def a_containers_new_volume_is_a_copy_of_the_images_directory():
         image = images.upload(fleet.any(), images.write(fleet.root / "images", [images.busybox(), layer], User="app"))
         (fleet.root / "bad.yaml").write_text("name: db\nimage: db\nwritable: [tmp]\n")
         check("container.tmpfs" in flotilla(fleet.any(), "deploy", fleet.root / "bad.yaml", "--check", code=1), "writable is ignored")
-        fleet.order("POST", "deploy", {"name": "db", "listen": "none", "rollout": AT_ONCE, "volumes": ["data:/srv/data"], **image,
-                                       "run": 'echo "$VOLUME_DATA" >>/srv/data/starts; exec sleep 999'})
+        fleet.order("POST", "deploy", {"name": "db", "listen": "none", "rollout": AT_ONCE, "volumes": ["data:/srv/data", "new:/new"], **image,
+                                       "run": 'touch /new/file && echo "$VOLUME_DATA" >>/srv/data/starts; exec sleep 999'})
         fleet.wait_ready("db", 1)
         wait_until("it has written", lambda: starts(fleet) == ["image", "/srv/data"])
         flotilla(fleet.any(), "volume", "backup", "data", fleet.root / "data.tar", "--force")

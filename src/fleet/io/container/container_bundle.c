@@ -137,6 +137,21 @@ static bool owns_first_volume(const struct container *container)
            container->volumes[0].subpath.len == 0;
 }
 
+/* If the image has no directory at the volume's path, a new volume goes to the container's user, as
+ * the directory that a Compose file would mount there belongs to its author. */
+static enum err seed_volume(const struct container_oci_bundle *bundle,
+                            const struct container_volume *volume, int image_dir,
+                            struct err_note *note)
+{
+    TRY(volume_seed_from_image(volume->hold->path, image_dir, note));
+    if (image_dir >= 0 || volume->skips_copy || volume->is_read_only ||
+        !volume_is_unclaimed(volume->hold)) {
+        return ERR_OK;
+    }
+    return volume_change_owner(volume->hold, ROOT_ID + bundle->user.uid, ROOT_ID + bundle->user.gid,
+                               note);
+}
+
 /* Fills empty volumes from the image. Then adds the mounts of subpaths, which may be among the
  * copied files. */
 static enum err seed_volumes_and_add_subpaths(struct container_oci_bundle *bundle, int root,
@@ -146,8 +161,7 @@ static enum err seed_volumes_and_add_subpaths(struct container_oci_bundle *bundl
     for (size_t i = 0; i < container->volume_count; i++) {
         const struct container_volume *volume = &container->volumes[i];
         if (volume->subpath.len == 0) {
-            TRY(volume_seed_from_image(volume->hold->path, open_image_directory(root, volume),
-                                       note));
+            TRY(seed_volume(bundle, volume, open_image_directory(root, volume), note));
         }
     }
     if (owns_first_volume(container)) {

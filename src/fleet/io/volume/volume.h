@@ -88,6 +88,8 @@ void volume_detach(struct volume_attachment *attachment);
  * process with one thread. */
 ERR_CHECKED enum err volume_seed_from_image(const char *contents, int image_dir,
                                             struct err_note *note);
+/* True if the attached volume is empty and belongs to the root of containers. */
+bool volume_is_unclaimed(const struct volume_attachment *attachment);
 /* Gives all of the attached `contents` to this user, unless the user has the directory. Needs
  * root. */
 ERR_CHECKED enum err volume_change_owner(const struct volume_attachment *attachment, uid_t uid,

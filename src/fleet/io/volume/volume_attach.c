@@ -217,6 +217,14 @@ enum err volume_seed_from_image(const char *contents, int image_dir, struct err_
     return err;
 }
 
+bool volume_is_unclaimed(const struct volume_attachment *attachment)
+{
+    struct volume_tree_visitor visitor = {.visit = fail_if_directory_not_empty};
+    struct stat status;
+    return fstat(attachment->dir, &status) == 0 && status.st_uid == MANIFEST_CONTAINER_ID_BASE &&
+           volume_walk_tree(attachment->dir, &visitor) == ERR_OK;
+}
+
 /* The directory belongs to the container's root meanwhile, so that after an interruption the
  * earlier user also gets all files back. */
 enum err volume_change_owner(const struct volume_attachment *attachment, uid_t uid, gid_t gid,
