@@ -9,6 +9,7 @@ import shutil
 import signal
 import subprocess
 import sys
+import time
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / "lib"))
 import hang  # noqa: E402
@@ -323,6 +324,15 @@ def a_request_wakes_a_container_and_a_job_reports_its_exit_code():
     fleet.remove("sleepy", "task")
 
 
+def the_first_page_is_requested_after_the_start_script_has_had_time() -> None:
+    keys = image(Healthcheck={"Test": ["CMD", "true"], "Interval": 10**8})
+    started = time.monotonic()
+    deploy("early", keys, run=WEB, route="early.example.com", verify_route=True, volumes=["early-data:/data"])
+    fleet.wait_ready("early", 1)
+    check(time.monotonic() - started >= 5, "the page was requested at once")
+    fleet.remove("early")
+
+
 def a_container_survives_a_crash_and_an_upgrade_of_the_server():
     keys = image(Healthcheck={"Test": ["CMD", "sh", "-c", "echo probe >> /tmp/www/probes"], "Interval": 10**8})
     deploy("steady", keys, run="(until rm /tmp/speak 2>/dev/null; do sleep 0.1; done; echo unattended; touch /tmp/spoken) & " + WEB)
@@ -463,7 +473,7 @@ CASES = [an_image_supplies_the_command_user_directory_and_environment, a_contain
          killing_the_monitor_the_shim_or_everything_leaves_nothing, killing_the_runtime_during_a_start_leaves_nothing,
          an_exclusive_container_ends_with_its_lease_while_its_shim_hangs, a_release_waits_for_a_missing_runtime_and_the_running_one_stays,
          containers_also_run_where_only_cgroup_version_2_is_mounted, keys_that_a_container_cannot_have_are_rejected,
-         a_container_is_recognized_by_its_address]
+         a_container_is_recognized_by_its_address, the_first_page_is_requested_after_the_start_script_has_had_time]
 
 
 def main():

@@ -28,6 +28,8 @@
 /* between the requests of verify_route, each of which may make the application report an error */
 #define VERIFY_PAUSE          CLK_S(1)
 #define VERIFY_NOTIFIED_PAUSE CLK_MS(100)
+/* Docker's time before the first HEALTHCHECK of a container that has a start period */
+#define FIRST_HEALTHCHECK_DELAY CLK_S(5)
 /* the first request may have to load much of the application */
 #define VERIFY_REQUEST_TIMEOUT CLK_S(30)
 /* Frameworks respond to an unknown path without running a handler that needs another service. */
@@ -89,6 +91,16 @@ static bool needs_verification(const struct supervised_instance *it)
            it->manifest.route.count > 0;
 }
 
+/* A start script may create its files only after it has started the web server, and rely on Docker
+ * to delay the HEALTHCHECK. An earlier request for the page could leave an incomplete database in
+ * the new volume. */
+static bool may_be_initializing_volumes(const struct supervised_instance *it)
+{
+    return needs_verification(it) && it->uses_image_healthcheck && it->memo.release == 1 &&
+           it->manifest.volumes.count > 0 &&
+           supervised_loop_time(it) < it->lifecycle.process_at + FIRST_HEALTHCHECK_DELAY;
+}
+
 /* Returns false if the instance needs no request for verify_route. */
 static bool start_verification(struct supervised_instance *it)
 {
@@ -128,6 +140,10 @@ void supervised_on_probe_result(struct supervised_instance *it, enum lifecycle_p
     if (passes && probe == LIFECYCLE_READY && supervised_awaits_sidecars(it)) {
         passes = false;
         text = BYTES_LITERAL("waiting for its sidecars");
+    }
+    if (passes && probe == LIFECYCLE_READY && may_be_initializing_volumes(it)) {
+        passes = false;
+        text = BYTES_LITERAL("waiting before the first request to its page");
     }
     if (passes && probe == LIFECYCLE_READY && start_verification(it)) {
         return;
