@@ -23,9 +23,9 @@ if "*" not in hosts:
 SECURE_PROXY_SSL_HEADER = ("HTTP_X_FORWARDED_PROTO", "https")
 USE_X_FORWARDED_HOST = True
 
-# Each instance collects the static files when it starts, and WhiteNoise serves them.
+# Each instance collects the static files when it starts, unless the repository has them, and WhiteNoise serves them.
 STATIC_URL = getattr(project, "STATIC_URL", None) or "static/"
-STATIC_ROOT = pathlib.Path(os.environ["STATE_DIRECTORY"], "static")
+STATIC_ROOT = pathlib.Path(project.STATIC_ROOT if os.environ.get("STATIC_FILES_COLLECTED") else f"{os.environ['STATE_DIRECTORY']}/static")
 STATIC_ROOT.mkdir(exist_ok=True)
 COMPRESS_ROOT = STATIC_ROOT
 INSTALLED_APPS = list(getattr(project, "INSTALLED_APPS", []))

@@ -12,13 +12,14 @@ if [ -d "$copy" ]; then
 fi
 mkdir -p "$copy"
 cd "$copy"
-for entry in "$release"/* "$release"/.[!.]*; do
-    case ${entry##*/} in
-    .flotilla | node_modules) ln -s "$entry" . ;;
-    *) [ ! -e "$entry" ] || cp -RP "$entry" . ;;
-    esac
-done
+# Other volumes and the directories of "writable" may be mount points. A copy of those would not keep what is written.
+linked=$(printf '%s\n' ./.flotilla ./node_modules
+    awk -v top="$(cd "$release" && pwd -P)/" 'index($5, top) == 1 { print "./" substr($5, length(top) + 1) }' /proc/self/mountinfo)
+echo "$linked" | tar -C "$release" --anchored --no-wildcards --exclude-from=- -cf - . | tar --no-same-owner -xf -
 find . -type d -exec chmod u+w {} +
+echo "$linked" | while read -r path; do
+    [ ! -e "$release/$path" ] || [ -e "$path" ] || ln -s "$release/$path" "$path"
+done
 
 for path; do
     file=$release/.flotilla/data/${path##*./}

@@ -135,7 +135,7 @@ end
 local function list_settings(m)
   local names = Set.new()
   for name in re.each(m.source .. data.flatten(m.example), [[\b(?:PROD_|PRODUCTION_)?(?:DB_|DATABASE_|POSTGRES_|POSTGRESQL_|]]
-    .. [[PG_?|MYSQL_|TYPEORM_)(?:HOST|HOSTNAME|SERVER|PORT|USER|USERNAME|PASS|PASSWORD|NAME|DATABASE|DB|DIALECT)\b]]) do
+    .. [[PG_?|MYSQL_|TYPEORM_)(?:HOST|HOSTNAME|SERVER|PORT|USER|USERNAME|PASS|PASSWORD|NAME|DATABASE|DB|DIALECT|TYPE)\b]]) do
     names:add(name)
   end
   return re.has(names:lines(), "(?:HOST|HOSTNAME|SERVER)$") and re.has(names:lines(), "PASS(?:WORD)?$") and names or nil
@@ -156,7 +156,7 @@ local function connect_settings(m)
   end
   m:why("It reads %s, which get the settings of the database that flotilla add creates.", text.list(names))
   for _, name in ipairs(names) do
-    if name:find("DIALECT$") then
+    if re.has(name, "(?:DIALECT|TYPE)$") then
       m:provide(name, m.database)
     else
       databases.provide(m, name, m.database, databases.part_of(name))

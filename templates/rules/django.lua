@@ -135,13 +135,21 @@ function django.describe(m)
   return true
 end
 
--- Each instance collects the static files before it starts the server.
+-- Each instance collects the static files before it starts the server. A repository may have the collected files in
+-- place of their sources.
 function django.complete_command(m)
   local manage = "python3 " .. m.django.manage
   local compress = re.has(m.settings, "COMPRESS_OFFLINE *= *True") and " && " .. manage .. " compress --verbosity 0" or ""
   local server = m.command or ("python3 -m gunicorn %s --bind $HOST:$PORT --preload --workers 2 --threads 4 "
     .. "--keep-alive 75"):format(m.django.wsgi)
-  m.command = ("%s collectstatic --no-input --verbosity 0%s && %s"):format(manage, compress, server)
+  local manifest = m:find("*/staticfiles.json")
+  if manifest and m:find(".gitignore", [[^/?\*+/static/?$]]) and re.has(m.settings, "^STATIC_ROOT *=") then
+    m.command = server
+    m:provide("STATIC_FILES_COLLECTED", "1")
+    m:why("Its static files are already collected in %s.", text.dir(manifest))
+  else
+    m.command = ("%s collectstatic --no-input --verbosity 0%s && %s"):format(manage, compress, server)
+  end
 end
 
 return django

@@ -1,5 +1,6 @@
 -- Decides which modules are built from their Dockerfile, and describes those services.
 local data = require("data")
+local examples = require("examples")
 local image_frameworks = require("image_frameworks")
 local modules = require("modules")
 local re = require("re")
@@ -15,7 +16,9 @@ local MIGRATES = [[migrat|db:prepare|(?:db|alembic) upgrade|prestart\.sh]]
 
 -- A Dockerfile at the top builds the whole repository, unless a build or a workspace has several services.
 local function choose(m)
-  local project, name = m.project, m:find("{Containerfile,Dockerfile}")
+  local project = m.project
+  local is_unbuildable = m.is_top and (m.problem or not m.kind and not m.is_parent and #project.candidates == 0)
+  local name = m:find("{Containerfile,Dockerfile}") or is_unbuildable and m:find("{docker,Docker,.docker}/Dockerfile") or nil
   local no_builder = ("The %s is not used, because this machine has no buildah, podman or docker."):format(name)
   if not name then
     return
@@ -59,7 +62,9 @@ end
 local function describe_build(m, instructions)
   local dir = re.quote(m.dir)
   m.context = m.declared and data.text(m.declared.keys, "build", "context") or m.path
-  if not m.is_top and not m.declared and re.has(instructions, COPIES .. dir) then
+  if m.dockerfile:find("/") and not m.declared then
+    m.build_file = m.dockerfile
+  elseif not m.is_top and not m.declared and re.has(instructions, COPIES .. dir) then
     m.context, m.build_file = ".", m.dir .. m.dockerfile
     m:why("The %s copies %s, so the image is built from the top of the repository.", m.dockerfile, m.dir)
   end
@@ -81,7 +86,7 @@ local function find_port(m)
   local command = image.entrypoint .. " " .. image.command
   local is_web_server = re.has(image.base, [[^(?:.*/)?(?:nginx|httpd|caddy)\b]]) and not re.has(command, [[\d{2}]])
   local listener = m:find("{,src/}*.{js,mjs,ts}", [[\.listen\(]])
-  return image.ports[1] or is_web_server or image.all_ports[1] or image.has_unknown_port
+  return image.ports[1] or m.examples[1] and m.examples[1].port or is_web_server or image.all_ports[1] or image.has_unknown_port
     or re.match(command, [[(?:port[ =]+|0\.0\.0\.0:| :|http\.server +)(\d{2,5})]])
     or re.has(command, "uvicorn|fastapi") and "8000"
     or re.match(image.env.ASPNETCORE_URLS, [[:(\d+)]]) or m.framework == "Rails" and "3000"
@@ -152,14 +157,13 @@ end
 
 local function describe(m)
   m.image = reader.read(m, m.dockerfile, m.declared and data.text(m.declared.service, "build", "target"))
+  m.examples = not m.process and examples.read(m) or {}
+  m.source = m.language and m.source or m:read_all("**/*.{php,rb}")
   forget_process(m)
   describe_build(m, m.image.text)
   -- Compose does nothing about a failing check, so its copy is often outdated. A worker needs its own.
   if m.image.has_probe and not m.process and data.get(m.declared and m.declared.keys, "health", "ready") then
     m.declared.keys.health.ready = nil
-  end
-  if re.has(m.image.text, [[--mount=[^ ]*\b(?:target|dst|destination)=[^/$"]+]]) then
-    m:add_step("If you build with the buildah of Debian 12, make the target of each --mount in %s an absolute path", m.dockerfile)
   end
   local port = m.declared and m.declared.keys.port or find_port(m)
   m.port = type(port) == "string" and port or nil

@@ -2,6 +2,7 @@
 local re = require("re")
 local Set = require("set")
 local shell = require("shell")
+local text = require("text")
 
 local reader = {}
 
@@ -40,8 +41,9 @@ local function words_of(stage, arguments)
 end
 
 local function begin_stage(base, parent, arguments)
-  local stage = { base = parent and parent.base or base, workdir = parent and parent.workdir, variables = {}, env = {},
-    has_probe = parent and parent.has_probe,
+  local stage = { base = parent and parent.base or base, variables = {}, env = {},
+    workdir = parent and parent.workdir or re.has(base, "^(?:.*/)?php:.*(?:apache|fpm)") and "/var/www/html" or nil,
+    has_probe = parent and parent.has_probe, source_dir = parent and parent.source_dir,
     command = parent and parent.command or "", entrypoint = parent and parent.entrypoint or "",
     ports = Set.new():extend(parent and parent.ports or {}), volumes = Set.new():extend(parent and parent.volumes or {}) }
   for name, value in pairs(arguments.variables) do
@@ -65,12 +67,18 @@ local function assign(stage, name, words)
   end
 end
 
+local function resolve(stage, path)
+  return (text.normalize_path((path:find("^/") and path or (stage.workdir or "") .. "/" .. path) .. "/"):gsub("/+$", ""))
+end
+
 local function apply(stage, name, arguments)
   local words = words_of(stage, arguments)
   if name == "ARG" or name == "ENV" then
     assign(stage, name, words)
   elseif name == "WORKDIR" and words[1] then
-    stage.workdir = (words[1]:find("^/") and words[1] or (stage.workdir or "") .. "/" .. words[1]):gsub("/+$", "")
+    stage.workdir = resolve(stage, words[1])
+  elseif (name == "COPY" or name == "ADD") and re.has(words[#words - 1], [[^\./?$]]) and not arguments:find("--from", 1, true) then
+    stage.source_dir = resolve(stage, words[#words])
   elseif name == "VOLUME" then
     stage.volumes:extend(words)
   elseif name == "EXPOSE" then
@@ -86,7 +94,8 @@ local function apply(stage, name, arguments)
   end
 end
 
--- Returns the stage `target`, or the last one. Its field `text` has all instructions of the file, one in each line.
+-- Returns the stage `target`, or the last one. Its field `text` has all instructions of the file, one in each line,
+-- and `source_dir` is the directory that gets a copy of the whole project.
 function reader.read(m, path, target)
   local before_stages = begin_stage("", nil, { variables = {} })
   local stage, stages, lines, all_ports = before_stages, {}, {}, Set.new()

@@ -24,6 +24,13 @@ function keys.is_own_key(m, name)
   return re.has(name, "SECRET(?:_KEY)?(?:_BASE)?$|(?:JWT|SESSION|COOKIE|SIGNING|SYMMETRIC)_KEY$") and not re.has(name, "^EMAIL_")
 end
 
+-- True for a variable with which a person signs in to the application. Without one, the login is often open, or has a
+-- password that is in the repository. A short prefix such as PS_ abbreviates the project's name.
+function keys.is_login_password(m, name)
+  local prefix = ("(?:%s_|%s[A-Z]{1,2}_|APP_)?"):format(text.variable(m.project.id), m.project.id:sub(1, 1):upper())
+  return re.has(name, "^" .. prefix .. "(?:ADMIN_(?:KEY|PASS|PASSWORD|TOKEN)|SHARED_SECRET|PIN)$")
+end
+
 function keys.is_confidential(name, value)
   local is_named = re.has(name:upper(), "(?:(?:^|_)PASS|PASSWORD|PASSWD|PWD|SECRET|TOKEN|KEY|SALT|CREDENTIALS?)(?:_|$)")
     and not re.has(name:upper(), "(?:SORT|CACHE|PARTITION|PRIMARY|ROUTING|PUBLIC)_KEY")
@@ -68,14 +75,16 @@ local function list_spring_keys(m, names)
   end
 end
 
-function keys.generate_own_keys(m)
+function keys.replace_own_keys(m)
   local candidates, names = Set.new(), Set.new():extend(m.own_keys)
   for name in re.each(m.source, [[(?:env\.|env\[["']|ENV\[["']|ENV\.fetch\(["']|environ\.get\(["']|environ\[["']|]]
     .. [[(?:[gG]et|Lookup|\b)[eE]nv\(["']|env::var\("|mapstructure:"|env:")([A-Z][A-Z\d_]*)\b]]) do
     candidates:add(name)
   end
-  for _, name in ipairs(candidates:extend(m.named):extend(m.required):extend(data.keys(m.example))) do
+  candidates:extend(m.named):extend(m.required):extend(data.keys(m.example)):extend(m.mentioned)
+  for _, name in ipairs(candidates:extend(data.keys(m.examples[1] and m.examples[1].variables))) do
     names:add(keys.is_own_key(m, name) and not m.provided:has(name) and name or nil)
+    m.required:add(m.kind ~= "image" and keys.is_login_password(m, name) and name or nil)
   end
   if m.spring then
     list_spring_keys(m, names)
@@ -102,7 +111,7 @@ local function find_development_setting(m)
     return profile or nil
   end
   for _, name in ipairs({ "NODE_ENV", "RAILS_ENV", "APP_ENV", "FLASK_ENV", "ASPNETCORE_ENVIRONMENT", "FLASK_DEBUG", "DEBUG" }) do
-    local value = m.env[name] or m.image.env[name] or ""
+    local value = m.env[name] or m.image.env[name] or re.has(m.image.text, [[(?:example|sample)[^ ]* +(?:\./)?\.env\b]]) and m.example[name] or ""
     if re.has(value:lower(), "^(?:dev|development|local|1|true)$") then
       return name .. "=" .. value
     end
@@ -122,8 +131,13 @@ function keys.warn_of_public_service(m)
   end
   local readme = #m.routes > 0 and m:find("{README,readme}{.md,.rst,}",
     [=[[Dd]efault (?:admin |user |username(?:/| and ))?(?:credentials|password|login)|\badmin`? ?[/:] ?`?admin|[Pp]assword[*:` ]+admin]=])
-  if readme then
-    m:add_step("%s names a default login, with which anyone could sign in to %s: change it before others find the site", readme, m.name)
+  local is_in_code = #m.routes > 0 and re.has(m.source, [=[(?:[hH]ash(?:Sync|pw|_?[pP]assword)?|set_password|\.encode)\(b?["'](?:admin|password|changeme)\d*["']]=])
+  if readme or is_in_code then
+    m:add_step("%s names a default login, with which anyone could sign in to %s: change it before others find the site",
+      readme or "The code", m.name)
+  end
+  if re.has((m.release or "") .. (m.command or ""), [[\b(?:db:)?seed\b]]) then
+    m:add_step("%s seeds its database: if that creates accounts, change their passwords before others find the site", m.name)
   end
   if setting then
     m:add_step('%s would be public with the development setting "%s": change that before you deploy', m.name, setting)

@@ -10,7 +10,7 @@ local modules = {}
 local MANIFESTS = "{pom.xml,build.gradle,build.gradle.kts,package.json,go.mod,requirements.txt,pyproject.toml,Pipfile,"
   .. "Cargo.toml,Gemfile,composer.json,*.csproj,Dockerfile,Containerfile}"
 local NOT_MODULES = "(?:^|/)(?:node_modules|vendor|third_party|v?env|target|build|dist|docs?|examples?|samples?|tests?|"
-  .. "testdata|e2e|cypress|benchmarks?|scripts?|tools?|hack|docker|deploy(?:ments?)?|infra|static|public|buildSrc|"
+  .. "testdata|e2e|cypress|benchmarks?|scripts?|tools?|hack|[dD]ocker|deploy(?:ments?)?|infra|static|public|buildSrc|"
   .. "build-logic|load-?(?:gen|generator|tests?)|seeds?(?:-data)?)/"
 
 -- True for a path in a directory of packages, tests, examples or tools.
@@ -127,6 +127,12 @@ local function read_procfile(m)
   return lines
 end
 
+-- Of several alternatives, the Dockerfile may choose one.
+local function read_example_variables(m)
+  local copied = re.match(m:read("Dockerfile"), [[\b(?:cp|COPY) +(?:\./)?([\w.-]*(?:example|sample)[\w.-]*) +(?:\./)?\.env\b]])
+  return shell.read_variables(m:read_all(copied or "{{.env,env}{.,-,_}{example,sample,template,dist},{,.}{example,sample}.env}"))
+end
+
 local function discover(m)
   m.top = m.dir:gsub("[^/]+/", "../")
   m.folder = m.project.folder:gsub("[^%w_.-]", "-")
@@ -140,7 +146,7 @@ local function discover(m)
   m.package = m:parse("package.json")
   m.pyproject = m:parse("pyproject.toml")
   m.procfile = read_procfile(m)
-  m.example = shell.read_variables(m:read_all("{.env.{example,sample,template,dist},{,.}example.env,env.example}"))
+  m.example = read_example_variables(m)
   m:join_group("module " .. m.dir)
 
   add_java_members(m)

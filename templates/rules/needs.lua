@@ -63,11 +63,6 @@ local function find_registries(m, state)
 end
 
 local function find_written_directories(m)
-  local uploads = re.match(m.source, [=[(?:\bdest *:|UPLOADS?_(?:FOLDER|DIR)[A-Z]*["']?]? *=|\bcb\(null,) *["']]=]
-    .. [=[((?:\./)?(?:[\w-]+/)*uploads?)/?["']]=])
-  if uploads and not m.process then
-    m:add_step('%s stores uploaded files in %s, which needs a volume: add one for that directory under "volumes"', m.name, uploads)
-  end
   local scratch = re.has(m.kind, "python|django|node|go")
     and re.match(m.source, [=[(?:[mM]kdir[A-Za-z]*|makedirs|FileHandler|filename)[(:= ]+["'](?:\./)?(logs?|tmp)["'/]]=])
   if scratch then
@@ -164,7 +159,7 @@ local function list_unknown_variables(m)
   end
   m.provided:add("PORT", "HOST", "HOSTNAME", "HOME", "PATH", "NODE_ENV", "DATABASE_URL", "REDIS_URL"):extend(m.address_variables)
   for name in pairs(m.image and m.image.env or {}) do
-    m.provided:add(name)
+    m.provided:add(not keys.is_login_password(m, name) and name or nil)
   end
   for _, name in ipairs(m.required) do
     if not m.provided:has(name) and not re.has(name, "^(?:SPRING_DATA|EUREKA_|CONSUL_|ZOOKEEPER_)") then
@@ -198,7 +193,7 @@ function needs.apply(project)
       connect_other_services(m)
     end
     copy_kubernetes_switches(m)
-    keys.generate_own_keys(m)
+    keys.replace_own_keys(m)
     list_unknown_variables(m)
   end, function(m) return m.is_service and not m.site end)
 end

@@ -72,6 +72,7 @@ local MODULE_FIELDS = {
   example = data.new_map, -- the variables of .env.example
   dockerfile = NONE, -- its path, if the service uses it
   image = NONE, -- what that declares (dockerfile_reader.lua)
+  examples = new_table, -- how the documentation runs that image (examples.lua)
   declared = NONE, -- its entry in the Compose file, and the keys that the entry translates to
 
   -- What it is

@@ -9,6 +9,10 @@ local storage = {}
 local SQLITE_END = [[\.(?:db3?|sqlite3?)]]
 local SQLITE_PATH = [[((?:\.\.?/)*(?:[\w-]+/)*\w[\w.-]*]] .. SQLITE_END .. [[)(?:["'`?]|$)]]
 
+local UPLOADS = "uploads?|attachments|files"
+local USES_HOME = [[os\.User(?:Home|Config)Dir\(|\bgap\.User\b|xdg\.Data|\bhomedir\(\)|Path\.home\(|]]
+  .. [[expanduser\(["']~|user_data_(?:dir|path)|"user\.home"]]
+
 local function uses_sqlite(m)
   -- Where DATABASE_URL can name a server, SQLite is only the default for development.
   if re.has(m.source, "DATABASE_UR[LI]") and re.has(m.libraries, "postgres|psycopg|asyncpg|^pg$|lib/pq|pgx|mysql|sqlalchemy") then
@@ -65,17 +69,35 @@ local function link_sqlite_files(m, paths, volume)
   end
 end
 
-local function keep_directory(m, dir, volume)
-  m.volumes:add(volume .. ":" .. m.below .. dir)
-  m:why("It keeps its data in %s, which is the volume %s.", dir, volume)
-end
-
--- A directory with such a name that the code creates holds the application's data.
-local function find_node_data_dir(m)
-  local named, uploads = re.match(m.source,
-    [=[(?:\|\||\?\?|[=:]|mkdir(?:Sync)?\() *["'](?:\./(data|uploads|storage)/?|(uploads)/)["']]=])
-  local dir = named and re.has(m.source, [[\b(?:mkdir(?:Sync)?|multer)\(]]) and named .. uploads
-  return dir and not m:find(dir .. "/*") and dir or nil
+-- Returns the directories in which the code keeps data. The code names such a directory as a path, the repository has
+-- no files in it, and there is a further sign: Git ignores it, or the code creates it or stores uploads in it.
+-- A service whose records have a known place may still have a directory for uploads.
+local function find_data_directories(m, has_place)
+  local names = (has_place or m.database or m.needs:has("db")) and UPLOADS or UPLOADS .. "|data|db|database|storage"
+  local path, candidates = "((?:[\\w-]+/)*\\.?(?:" .. names .. "))", Set.new()
+  for dir in re.each(m:read_all(".{git,docker}ignore"), "^/?" .. path .. [[(?:/(?:\*\*?|\*\.(?:json|db|sqlite3?))?)?$]]) do
+    candidates:add(dir)
+  end
+  for _, file in ipairs(m:list("{*,*/*}/.{gitkeep,keep,gitignore}")) do
+    candidates:add(re.match(file, "^" .. path .. "/[^/]*$"))
+  end
+  local source = m.source .. m.settings
+  local named = candidates:map(function(dir)
+    local quoted = re.quote(dir)
+    return re.has(source, ([=[["'`=:]\./%s["'`/]|=%s(?:/|$)|["'`]%s/|(?:[jJ]oin|resolve|Path)\(.*["']%s["']|(?:__DIR__|_DIR|_PATH) *[./] *["']/?%s\b]=])
+      :format(quoted, quoted, quoted, quoted, quoted)) and dir or nil
+  end)
+  local created = re.has(source, [[\b(?:[mM]kdir(?:Sync|All)?|makedirs|create_dir_all)\(]])
+  named:add(created and re.match(source, [=[(?:\|\||\?\?|[=:,]|[mM]kdir[A-Za-z]*\(|makedirs\() *["']\./]=] .. path .. [=[/?["']]=]) or nil)
+  named:add(re.match(source, [=[(?:\bdest(?:ination)? *:|UPLOADS?_(?:FOLDER|DIR)[A-Z]*["']?]? *=|\bcb\(null,) *["'](?:\./)?]=]
+    .. "((?:[\\w-]+/)*(?:" .. UPLOADS .. [=[))/?["']]=]))
+  return named:map(function(dir)
+    local has_files = re.has(table.concat(m:list(dir .. "/**/*.*"), "\n"), [[/[^./][^/]*$]])
+    if has_files and re.has(dir, UPLOADS) then
+      m:add_step('%s stores uploaded files in %s, which needs a volume: add one for that directory under "volumes"', m.name, dir)
+    end
+    return not has_files and dir or nil
+  end)
 end
 
 -- The commands of one module share its volumes.
@@ -91,6 +113,34 @@ local function is_on_volume(m, path)
     end
   end
   return false
+end
+
+local function keep_directory(m, path)
+  if not is_on_volume(m, path) then
+    local name = volume_name(m, #m.volumes == 0 and m.kind == "django" and "files" or #m.volumes == 0 and not m.needs_volume and "data"
+      or path:match("[^/]*$"):sub(1, 20))
+    local is_taken = re.has(m.volumes:lines(), "^" .. name .. ":") or m.needs_volume and name == volume_name(m, "data")
+    name = is_taken and volume_name(m, "data-" .. #m.volumes + 1) or name
+    m.volumes:add(name .. ":" .. path)
+    m:why("It keeps its data in %s, which is the volume %s.", path, name)
+  end
+end
+
+-- A variable of an example that leads into a volume, such as DATABASE_PATH=/data/app.db, is part of that advice.
+local function follow_examples(m)
+  for _, example in ipairs(m.examples) do
+    for _, dir in ipairs(example.volumes) do
+      local is_code = re.has((m.image.workdir or "") .. "/\n" .. (m.image.source_dir or "") .. "/", "^" .. re.quote(dir) .. "/")
+      m.data_paths:add(not is_code and dir or nil)
+      for name, value in data.entries(not is_code and example.variables) do
+        local is_inside = re.has(value, "^(?:(?:sqlite3?|file):/*)?" .. re.quote(dir) .. [[(?:/[\w./-]*)?$]])
+        m:provide(name, is_inside and not m.image.env[name] and not m.database and value or nil)
+      end
+    end
+    if #example.volumes > 0 then
+      return
+    end
+  end
 end
 
 -- Returns the directories of the SQLite files that the image's command and the variables name by absolute paths.
@@ -125,19 +175,27 @@ local function add_image_volumes(m)
   if #paths > 0 then
     declared.container.volumes = nil
   end
+  if #m.volumes == 0 then
+    follow_examples(m)
+  end
   m.data_paths:extend(m.database and {} or find_declared_sqlite_directories(m))
   if has_sqlite and #m.volumes + #m.image.volumes + #m.data_paths == 0 then
     add_sqlite_directories(m)
   end
-  m.data_paths:add(m.data_dir and m.image.workdir and m.image.workdir .. "/" .. m.data_dir)
+  local root = m.image.workdir or m.image.source_dir
+  local has_place = #m.volumes + #m.image.volumes + #m.data_paths > 0
+  for _, dir in ipairs(root and not m.framework and not m.process and find_data_directories(m, has_place):add(m.data_dir) or {}) do
+    m.data_paths:add(root .. "/" .. dir)
+  end
+  if has_sqlite and m.go and #m.volumes + #m.image.volumes + #m.data_paths == 0 and re.has(m.source, USES_HOME) then
+    m:provide("HOME", "/data")
+    m.data_paths:add("/data")
+  end
   for _, path in ipairs(paths:extend(m.image.volumes):extend(m.data_paths)) do
     if not re.has(path, [[^/[\w./-]+$]]) then
       m:add_step('The VOLUME "%s" of %s is not a known path: add it under "volumes"', path, m.name)
-    elseif not is_on_volume(m, path) and not re.has(path, "^(?:/var)?/(?:tmp|run)/?$|/(?:node_modules|cache|logs?)/?$") then
-      local name = volume_name(m, #m.volumes == 0 and "data" or path:gsub("/$", ""):match("[^/]*$"):sub(1, 20))
-      name = re.has(m.volumes:lines(), "^" .. name .. ":") and volume_name(m, "data-" .. #m.volumes + 1) or name
-      m.volumes:add(name .. ":" .. path:gsub("/$", ""))
-      m:why("It keeps its data in %s, which is the volume %s.", path, name)
+    elseif not re.has(path, "^(?:/var)?/(?:tmp|run)/?$|/(?:node_modules|cache|logs?)/?$") then
+      keep_directory(m, (path:gsub("/$", "")))
     end
   end
   if #m.volumes == 0 and (has_sqlite or m.data_dir) then
@@ -153,20 +211,23 @@ local function add_image_volumes(m)
   end
 end
 
-local function add_volume(m)
-  local volume = volume_name(m, m.kind == "django" and "files" or "data")
+local function add_volumes(m)
   -- sitecustomize.py moves the SQLite files of Python's frameworks, whose paths are often computed.
   local has_sqlite = m.kind ~= "python" and m.kind ~= "django" and not m.data_dir and uses_sqlite(m)
   local paths = has_sqlite and m.command and m.kind ~= "next" and find_sqlite_paths(m) or {}
-  if m.data_dir then
-    keep_directory(m, m.data_dir, volume)
-  elseif #paths > 0 then
-    link_sqlite_files(m, paths, volume)
-  elseif has_sqlite then
+  local dirs = (m.process or m.kind == "next" or m.kind == "django") and Set.new() or find_data_directories(m)
+  if #paths > 0 then
+    link_sqlite_files(m, paths, volume_name(m, "data"))
+  elseif has_sqlite and m.command and #dirs == 0 and re.has(m.source, USES_HOME) then
+    local setup = ("export HOME=$PWD/%s.flotilla/home && "):format(m.below)
+    m.command, m.release = setup .. m.command, m.release and setup .. m.release
+    dirs:add(".flotilla/home")
+  elseif has_sqlite and #dirs == 0 then
     m:add_step('%s uses SQLite, and its file has no volume yet: add one under "volumes", and configure the database\'s '
       .. "path in it", m.name)
-  elseif m.kind == "node" and find_node_data_dir(m) then
-    keep_directory(m, find_node_data_dir(m), volume)
+  end
+  for _, dir in ipairs(Set.new(m.data_dir):extend(dirs)) do
+    keep_directory(m, m.below .. dir)
   end
 end
 
@@ -175,8 +236,7 @@ local function warn_of_other_data(m)
   if re.has(m.source, [[\bUPLOADS?_(?:FOLDER|DIR)]]) then
     m:add_step('%s has a directory for uploaded files, which needs a volume: add one for that directory under "volumes"', m.name)
   end
-  if re.has(m.source, [[os\.User(?:Home|Config)Dir\(|\bgap\.User\b|xdg\.Data|\bhomedir\(\)|Path\.home\(|]]
-    .. [[expanduser\(["']~|user_data_(?:dir|path)|"user\.home"]]) then
+  if re.has(m.source, USES_HOME) then
     m:add_step("%s uses its home directory, which is emptied with each release: if it keeps data there, add a volume "
       .. 'under "volumes" and configure that path', m.name)
   end
@@ -184,7 +244,7 @@ end
 
 function storage.apply(project)
   project:each(add_image_volumes, function(m) return m.is_service and m.image end)
-  project:each(add_volume, function(m) return m.is_service and not m.site and not m.image and m.kind ~= "image" end)
+  project:each(add_volumes, function(m) return m.is_service and not m.site and not m.image and m.kind ~= "image" end)
   project:each(warn_of_other_data, function(m)
     return m.is_service and not m.site and not m.process and #m.volumes == 0 and m.kind ~= "django"
   end)

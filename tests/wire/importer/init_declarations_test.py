@@ -332,6 +332,58 @@ def the_tutorials_project_is_one_short_file() -> None:
     equal(sorted(os.listdir(project.root)), ["flotilla.yaml", "main.py", "requirements.txt"])
 
 
+def the_readme_shows_how_to_run_the_image() -> None:
+    readme = """
+    docker run -d -v pg:/var/lib/postgresql/data -p 5432:5432 --name shop postgres
+    docker run -d -p 80:4001 -e SHOP_DB=/data/shop.db -e SHOP_ADMIN_PASSWORD=published \\
+        -v "$(pwd)/data:/data" -v $PWD/web:/app/web -v ./shop.toml:/app/shop.toml -v keys:/keys:ro ghcr.io/team/shop:latest
+"""
+    service = Project({"Dockerfile": "FROM debian\nWORKDIR /app\n", "web/a.js": "", "README.md": readme}).services["shop"]
+    equal((service["port"], service["volumes"]), (4001, ["shop-data:/data"]))
+    equal(service["env"], {"SHOP_DB": "/data/shop.db", "SHOP_ADMIN_PASSWORD": "secret:shop/shop-admin-password"})
+    readme = "```yaml\nservices:\n  app:\n    image: team/shop\n    volumes: ['./db:/app/db', 'code:/app']\n```\n"
+    equal(Project({"Dockerfile": DOCKERFILE, "README.md": readme}).services["shop"]["volumes"], ["shop-data:/app/db"])
+
+
+def a_dockerfile_in_a_folder_builds_what_no_rule_can() -> None:
+    project = Project({"Docker/Dockerfile": DOCKERFILE, "composer.json": "{}", "lib/composer.json": "{}",
+                       "Docker/shop/compose.yaml": "services: {shop: {image: team/shop, volumes: ['data:/app/data']}}"})
+    service = project.services["shop"]
+    equal((service["build"]["context"], service["build"]["file"], service["volumes"]), (".", "Docker/Dockerfile", ["shop-data:/app/data"]))
+    check("is not deployed" not in project.report, project.report)
+
+
+def a_directory_that_git_ignores_and_the_code_names_gets_a_volume() -> None:
+    files = {"Dockerfile": "FROM php:8-apache\nCOPY . .\n", ".gitignore": "/data/*\nstorage/\nuploads\n", "uploads/logo.png": "",
+             "index.php": "<?php file_put_contents(__DIR__ . '/data/notes.json', $text); move($file, 'uploads/' . $name);"}
+    project = Project(files)
+    equal(project.services["shop"]["volumes"], ["shop-data:/var/www/html/data"])
+    project.reports("stores uploaded files in uploads")
+
+
+def a_sqlite_file_in_the_home_directory_gets_a_volume() -> None:
+    files = {"go.mod": "module shop", "main.go": 'package main\nfunc main() {\n\tsql.Open("sqlite3", os.UserConfigDir())\n}\n'}
+    service = Project(files).services["shop"]
+    check(service["run"].startswith("export HOME=$PWD/.flotilla/home && ") and service["volumes"] == ["shop-data:.flotilla/home"], service)
+    service = Project({**files, "Dockerfile": "FROM golang\nEXPOSE 80\n"}).services["shop"]
+    equal((service["env"]["HOME"], service["volumes"]), ("/data", ["shop-data:/data"]))
+
+
+def the_example_that_the_dockerfile_copies_is_read() -> None:
+    project = Project({"Dockerfile": "FROM node\nRUN cp env-example-sql .env\n", "env-example-sql": "NODE_ENV=development\nAPP_PORT=3001\n",
+                       "compose.yaml": "services: {api: {build: ., ports: ['${APP_PORT}:${APP_PORT}']}}",
+                       "package.json": '{"main": "a.js"}', "a.js": "login(password === process.env.ADMIN_KEY)",
+                       "Procfile": "web: node a.js\nrelease: npm run seed\n"})
+    equal(project.services["shop"]["port"], 3001)
+    project.reports("NODE_ENV=development", "seeds its database", "flotilla secret set shop/admin-key")
+
+
+def collected_static_files_are_not_collected_again() -> None:
+    service = Project({"manage.py": "os.environ.setdefault('DJANGO_SETTINGS_MODULE', 'settings')", "settings.py": "STATIC_ROOT = 'static'",
+                       "static/staticfiles.json": "{}", ".gitignore": "/*/static\n"}).services["shop"]
+    check("collectstatic" not in service["run"] and service["env"]["STATIC_FILES_COLLECTED"] == "1", service)
+
+
 def a_services_own_lists_extend_those_of_its_preset() -> None:
     project = Project({"app.py": FLASK})
     (project.root / "flotilla.yaml").write_text("edition: 2\nname: shop\npreset: python:api\nrun: x\nignore: logs\ninclude: [dist]\nenv: {PYTHONUNBUFFERED: '0'}\n")
@@ -371,6 +423,9 @@ if __name__ == "__main__":
             published_keys_and_development_profiles_are_replaced_or_named, what_cannot_be_read_is_named, the_tutorials_project_is_one_short_file,
             go_gets_the_tags_of_its_makefile_and_its_address, the_example_and_the_readme_show_the_address_and_a_default_login,
             a_development_file_shows_where_the_sqlite_file_goes, the_probe_of_the_dockerfile_comes_first,
+            the_readme_shows_how_to_run_the_image, a_dockerfile_in_a_folder_builds_what_no_rule_can,
+            a_directory_that_git_ignores_and_the_code_names_gets_a_volume, a_sqlite_file_in_the_home_directory_gets_a_volume,
+            the_example_that_the_dockerfile_copies_is_read, collected_static_files_are_not_collected_again,
             django_is_found_although_manage_py_names_no_settings, a_services_own_lists_extend_those_of_its_preset,
             the_import_replaces_a_database_only_on_request, a_link_does_not_bring_private_files_into_the_result,
             a_service_keeps_the_helpers_of_its_preset_or_is_rejected]))

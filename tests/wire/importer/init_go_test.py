@@ -161,6 +161,17 @@ def a_sqlite_file_outlasts_its_instance() -> None:
     check((directory / ".flotilla/data/data/visits.db").exists() and not (directory / "data").exists(), "the database is not on the volume")
 
 
+def a_mounted_volume_is_not_copied_with_the_release() -> str | None:
+    if subprocess.run(["unshare", "-rm", "true"], capture_output=True).returncode != 0:
+        return "needs mount namespaces"
+    directory = write({"server.py": 'import sqlite3\nsqlite3.connect("visits.db")\nopen("public/uploads/photo", "w")', "public/uploads/.keep": ""})
+    command = init_in(directory)[0]["run"]
+    volume = pathlib.Path(tempfile.mkdtemp(dir=HOME))
+    run(directory, "unshare", "-rm", "sh", "-c", f"mount --bind {volume} public/uploads && {command}", STATE_DIRECTORY=tempfile.mkdtemp(dir=HOME))
+    check((volume / "photo").exists(), "the upload is not on its volume")
+    return None
+
+
 def a_fixed_host_gets_its_server_from_the_compose_file() -> None:
     compose = "services:\n  db:\n    image: postgres:15\n    environment:\n      - POSTGRES_PASSWORD=a\n  cache:\n    image: redis\n"
     file, report = init({"go.mod": "require github.com/jackc/pgx v1", "main.go": program('open("postgres://postgres:a@db/postgres")'), "compose.yaml": compose})
@@ -219,7 +230,9 @@ def a_site_does_not_serve_keys_or_programs() -> None:
 def other_data_files_get_a_volume_or_a_step() -> None:
     file = init({"build.gradle": "org.springframework.boot h2", "src/main/resources/application.properties": "spring.datasource.url=jdbc:h2:file:./data/a"})[0]
     check("shop-data" in json.dumps(file["volumes"]), file)
-    check("uploaded files in uploads" in init({"package.json": starts("node a.js"), "a.js": "multer({dest: 'uploads/'})"})[1], "uploads are not reported")
+    uploads = {"package.json": starts("node a.js"), "a.js": "multer({dest: 'uploads/'})"}
+    check(init(uploads)[0]["volumes"] == ["shop-data:uploads"], "uploads get no volume")
+    check("uploaded files in uploads" in init({**uploads, "uploads/logo.png": ""})[1], "uploads are not reported")
     check("its home directory" in init({**MODULE, "main.go": program("os.UserHomeDir()", LISTEN)})[1], "the home directory is not reported")
     check("directory for uploaded files" in init({"app.py": "app = Flask(__name__)\nUPLOAD_FOLDER = find()"})[1], "a computed directory is not reported")
     file, report = init({"db/Dockerfile": "FROM postgres:16", "notes/Dockerfile": "EXPOSE 80", "notes/go.mod": "", "notes/main.go": program("pocketbase.New()"),
@@ -264,6 +277,7 @@ CASES = [a_procfile_may_name_a_module_with_a_dot, variables_get_the_prefix_the_m
          each_command_is_judged_by_the_packages_that_it_imports, a_route_below_a_prefix_is_no_probe, the_modules_of_a_go_workspace_are_services,
          the_subcommand_of_the_server_is_passed, an_embedded_front_end_is_built_first, a_front_end_reaches_its_back_end, a_connection_string_gets_the_added_database,
          the_binary_that_a_dockerfile_copies_is_built_first, a_sqlite_file_gets_a_volume_or_a_step, a_sqlite_file_outlasts_its_instance,
+         a_mounted_volume_is_not_copied_with_the_release,
          a_fixed_host_gets_its_server_from_the_compose_file, a_service_in_another_language_is_connected_or_reported]
 
 if __name__ == "__main__":
