@@ -229,7 +229,8 @@ local function adapt_mounts(m, top)
       m:add_step('%s keeps its data in the file %s, but a volume is a directory: add one under "volumes", and move the '
         .. "file there", m.name, path)
     elseif re.has(path, [[\.(?:json|php|ya?ml|toml|conf|ini|xml|properties|py|js)$]]) and not top:list(path)[1] then
-      m:add_step("%s mounts %s, which the repository does not have: create it, and add it to container.mounts", m.name, path)
+      m:add_step('%s mounts %s, which the repository does not have: create it, and add "dir: ." and '
+        .. '"container.mounts: [%s:%s]"', m.name, path, path, data.text(mount, "target") or "")
     else
       kept[#kept + 1] = mount
       local is_code = re.has(dir, "(?:^|/)(?:web|www|html|templates|views|static|assets|themes?)/$")

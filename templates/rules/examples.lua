@@ -9,7 +9,8 @@ local text = require("text")
 
 local examples = {}
 
-local DOCUMENTS = "{README.md,readme.md,README.rst,README,INSTALL.md,DOCKER.md,{docs,doc,docker,Docker}/{,*/}{README,[iI]nstall*,[dD]ocker*}.md}"
+local DOCUMENTS = "{README.md,readme.md,README.rst,README,INSTALL.md,DOCKER.md,"
+  .. "{docs,doc,docker,Docker}/{,*/}{README,[iI]nstall*,[dD]ocker*}.md}"
 local COMPOSE_FILES = "{,docker/,Docker/,docker/*/,Docker/*/,deploy/}{compose,docker-compose}*.{yaml,yml}{,.example}"
 local NOT_DATA = [[^/(?:etc|dev|proc|sys|run|var/run|var/log|go/pkg)\b|/[^/]*\w\.\w+$|]]
   .. "/(?:src|public|static|collectstatic|templates|certs?|ssl|tls|secrets|node_modules|vendor|bundle|packages)$"

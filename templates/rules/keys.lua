@@ -110,8 +110,9 @@ local function find_development_setting(m)
   if profile or not m.image then
     return profile or nil
   end
+  local copies_example = re.has(m.image.text, [[(?:example|sample)[^ ]* +(?:\./)?\.env\b]])
   for _, name in ipairs({ "NODE_ENV", "RAILS_ENV", "APP_ENV", "FLASK_ENV", "ASPNETCORE_ENVIRONMENT", "FLASK_DEBUG", "DEBUG" }) do
-    local value = m.env[name] or m.image.env[name] or re.has(m.image.text, [[(?:example|sample)[^ ]* +(?:\./)?\.env\b]]) and m.example[name] or ""
+    local value = m.env[name] or m.image.env[name] or copies_example and m.example[name] or ""
     if re.has(value:lower(), "^(?:dev|development|local|1|true)$") then
       return name .. "=" .. value
     end
@@ -131,7 +132,8 @@ function keys.warn_of_public_service(m)
   end
   local readme = #m.routes > 0 and m:find("{README,readme}{.md,.rst,}",
     [=[[Dd]efault (?:admin |user |username(?:/| and ))?(?:credentials|password|login)|\badmin`? ?[/:] ?`?admin|[Pp]assword[*:` ]+admin]=])
-  local is_in_code = #m.routes > 0 and re.has(m.source, [=[(?:[hH]ash(?:Sync|pw|_?[pP]assword)?|set_password|\.encode)\(b?["'](?:admin|password|changeme)\d*["']]=])
+  local is_in_code = #m.routes > 0
+    and re.has(m.source, [=[(?:[hH]ash(?:Sync|pw|_?[pP]assword)?|set_password|\.encode)\(b?["'](?:admin|password|changeme)\d*["']]=])
   if readme or is_in_code then
     m:add_step("%s names a default login, with which anyone could sign in to %s: change it before others find the site",
       readme or "The code", m.name)

@@ -83,9 +83,9 @@ local function find_data_directories(m, has_place)
   end
   local source = m.source .. m.settings
   local named = candidates:map(function(dir)
-    local quoted = re.quote(dir)
-    return re.has(source, ([=[["'`=:]\./%s["'`/]|=%s(?:/|$)|["'`]%s/|(?:[jJ]oin|resolve|Path)\(.*["']%s["']|(?:__DIR__|_DIR|_PATH) *[./] *["']/?%s\b]=])
-      :format(quoted, quoted, quoted, quoted, quoted)) and dir or nil
+    local uses = [=[["'`=:]\./@["'`/]|=@(?:/|$)|["'`]@/|(?:[jJ]oin|resolve|Path)\(.*["']@["']|]=]
+      .. [=[(?:__dirname|_DIR_*|_PATH) *[./+] *["']/?@\b]=]
+    return re.has(source, (uses:gsub("@", function() return re.quote(dir) end))) and dir or nil
   end)
   local created = re.has(source, [[\b(?:[mM]kdir(?:Sync|All)?|makedirs|create_dir_all)\(]])
   named:add(created and re.match(source, [=[(?:\|\||\?\?|[=:,]|[mM]kdir[A-Za-z]*\(|makedirs\() *["']\./]=] .. path .. [=[/?["']]=]) or nil)

@@ -56,7 +56,7 @@ static void begin_stage(struct dockerfile_reader *reader, struct bytes arguments
     }
 }
 
-/* Returns the offset of the relative target in a word such as "--mount=type=bind,target=a", or 0. */
+/* Returns the offset of the relative target in a word such as "--mount=target=a", or 0. */
 static size_t find_relative_target(struct bytes word)
 {
     static const char *const KEYS[] = {"target=", "dst=", "destination="};
