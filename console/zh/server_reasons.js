@@ -134,6 +134,7 @@ export const reason = {
   'only one instance of {0} has this sidecar, because of its volumes: set rollout.order: start-first if instances can share them':
     '受数据卷限制，{0} 只有一个实例带有此 Sidecar：如果实例可以共用数据卷，请设置 rollout.order: start-first',
   'one for each instance of {0}': '{0} 的每个实例各一个',
+  'sidecar_of: set container.internal to the value that {0} has': 'sidecar_of：请将 container.internal 设为与 {0} 相同的值',
   'sidecar_of: {0} has no working release: deploy it first': 'sidecar_of：{0} 没有可用的版本，请先部署该服务',
   'sidecar_of: {0} is a plain process, a job or a sidecar: name a service that has a container network of its own':
     'sidecar_of：{0} 是普通进程、作业或 Sidecar，请指定有独立容器网络的服务',

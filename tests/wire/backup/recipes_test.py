@@ -150,6 +150,21 @@ def an_import_never_exchanges_a_running_database_for_an_empty_one() -> None:
             deploy(volume, refusal="would replace the database")
 
 
+def an_internal_database_is_adopted_and_verified() -> None:
+    site = DatabaseSite(PROGRAM)
+    with site:
+        site.write_file("redis")
+        site.edit_file("  db:\n", "  db:\n    container: {internal: true}\n")
+        text = site.file.read_text()
+        site.deploy("web", {"run": "exec sleep 999", "listen": "none", "rollout": {"healthy": "0s", "watch": "off"}})
+        site.file.write_text(text)
+        check("deploy again to isolate" in site.run("deploy", "--adopt", "web"), "the project was isolated during the adoption")
+        site.run("deploy")
+        site.run("backups", "schedule")
+        site.run("backups", "now")
+        site.run("backups", "verify", "db")
+
+
 def postgres_is_dumped_without_free_connections_and_keeps_its_settings() -> None:
     with deployed(PROGRAM, "postgres") as site:
         site.edit_file("  db:\n", "  db:\n    container: {args: [-c, max_connections=12]}\n")
@@ -353,4 +368,5 @@ if __name__ == "__main__":
                                  modernize_keeps_the_data_and_the_backups_of_a_pasted_postgres,
                                  postgres_loads_the_dump_of_another_server_or_keeps_its_data,
                                  postgres_moves_to_another_major_version_or_keeps_serving, mariadb_takes_any_password_and_loads_dumps,
-                                 redis_takes_any_password_and_is_restored, a_withdrawn_offer_hides_later_passwords]))
+                                 redis_takes_any_password_and_is_restored, a_withdrawn_offer_hides_later_passwords,
+                                 an_internal_database_is_adopted_and_verified]))

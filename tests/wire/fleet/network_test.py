@@ -582,10 +582,8 @@ def check_internal_dns(inside: Shell, other: Shell) -> None:
 
 
 def check_internal_without_table(inside: Shell, probe: str) -> None:
+    """The node has neither --firewall nor the tunnel."""
     machine = inside.machine
-    machine.stop()
-    machine.start("--id", machine.number, "--peers", cluster.peers, "--firewall", "service-ports")
-    wait_until("the backstop exists", lambda: "10.213.0.0/16" in machine.on("ip", "xfrm", "policy"), 60, 0.1)
     router, = routers(machine.home)
     os.kill(router, signal.SIGSTOP)
     try:
@@ -595,31 +593,30 @@ def check_internal_without_table(inside: Shell, probe: str) -> None:
     finally:
         os.kill(router, signal.SIGCONT)
     inside.expect("timeout 2 wget -qO- http://far/", "shop/far")
-    machine.stop()
-    machine.restart()
 
 
 def an_internal_container_has_traffic_only_with_its_project() -> None:
-    for change, fault in ({"isolated": False}, "needs an isolated project"), ({"sidecar_of": "far"}, "no network of its own"):
-        file = {"name": "wrong", "image": image.reference, "image_blobs": image.blobs, **INTERNAL, **change}
-        text, _, status = cluster.all[0].api("POST", "deploy", "-d", json.dumps(file))
-        check(status == "400" and fault in text, text)
+    file = {"name": "wrong", "image": image.reference, "image_blobs": image.blobs, **INTERNAL, "isolated": False}
+    text, _, status = cluster.all[0].api("POST", "deploy", "-d", json.dumps(file))
+    check(status == "400" and "needs an isolated project" in text, text)
     datagram = f"""perl -e 'socket S, 2, 2, 0; send S, "?", 0, pack "SnC4x8", 2, 5302, {OUTSIDE.replace(".", ", ")}'"""
     with socket.create_server((OUTSIDE, 0)) as server, socket.socket(type=socket.SOCK_DGRAM) as receiver:
         receiver.bind((OUTSIDE, 5302))
         connect = f"timeout 1 nc {OUTSIDE} {server.getsockname()[1]} </dev/null"
         deploy("far", 3, run=f'{datagram}; {connect}; echo shop/far >/tmp/index.html; exec httpd -f -p "$PORT" -h /tmp',
-               port=80, route=["far.example/*"], release=datagram, **INTERNAL)
+               port=80, route=["far.example/*"], publish=["18080:80"], release=datagram, **INTERNAL)
         deploy_page("shop", "near", 2, True, isolated=True, protocol="http")
         deploy_page("shop", "plain", 1, isolated=True)
         inside = Shell("inside", 2, needs=["near", "registry:consul"], edition=2, project="shop", container={"internal": True})
         other = Shell("other", 2, project="shop", isolated=True)
         address = ready("far")[0]["address"]
-        deploy("helper", run=f"{datagram}; exec sleep 986", listen="none", sidecar_of="far", project="shop", isolated=True)
+        deploy("helper", run=f"{datagram}; exec sleep 986", listen="none", sidecar_of="far", release=datagram, **INTERNAL)
         inside.expect(f"wget -qO- http://far/ http://{address}/ http://near/ $NEAR_URL/ http://$NEAR_HOST:$NEAR_PORT/ http://plain/",
                       "shop/far\n" * 2 + "shop/near\n" * 3 + "shop/plain")
         other.expect("wget -qO- http://far/", "shop/far")
         wait_until("the route works", lambda: "shop/far" in machines.run("curl", "-sH", "Host: far.example", "10.0.0.3:8080", expected=None), 30)
+        for node in "10.0.0.1", "10.0.0.3":
+            wait_until("the published port works", lambda: "shop/far" in machines.run("curl", "-sm5", f"{node}:18080", expected=None), 30)
         check("shop/far" not in machines.run("curl", "-sm5", address, expected=None), "an outside host reaches the container")
         for target in "10.0.0.1 8300", "10.0.0.2 8300", "10.0.0.3 8080":
             check(other.run(f"timeout 5 nc {target} -e true; echo $?") == "0", f"{target} is closed")
@@ -641,6 +638,7 @@ def an_internal_container_has_traffic_only_with_its_project() -> None:
     inside.expect("wget -qO- http://$CONSUL_ADDR/v1/catalog/services", '"far"')
     remove("helper", "far", "near", "plain", "inside", "other", "posts", "stranger")
     nothing_is_left()
+    wait_until("the policies are gone", lambda: not any("10.213." in machine.on("ip", "xfrm", "policy") for machine in cluster.all), 30)
 
 
 def an_internal_container_waits_for_a_router_that_can_filter_it() -> str | None:

@@ -370,6 +370,9 @@ static void postpone_isolation(struct deploy_command *d)
     for (size_t i = 0; i < d->count; i++) {
         d->services[i].manifest.isolated = false;
         (void)json_object_set_new(d->services[i].json, "isolated", json_false());
+        /* Only an isolated project can have an internal container. */
+        d->services[i].manifest.container.internal = false;
+        (void)json_object_del(json_object_get(d->services[i].json, "container"), "internal");
     }
     (void)client_fail(&d->work->client, CLIENT_OK,
                       "warning: %.*s is not isolated yet, so that its services reach each other "

@@ -427,7 +427,8 @@ bool supervised_network_prepare(struct supervised_instance *it, size_t listed)
     struct err_note note = {{0}};
     if (it->awaited_plan == 0) {
         it->memo.has_own_call_ports = node_level(it->supervisor->controller.node) >= LEVEL_FIFTH;
-        it->memo.is_internal = it->manifest.container.internal;
+        /* The primary decides about the network that it shares with a sidecar. */
+        it->memo.is_internal = it->manifest.container.internal && supervised_primary(it) == NULL;
         network->has_nft = router_has_nft();
     }
     const bool is_guarded = perimeter_is_required(network->perimeter);

@@ -146,11 +146,11 @@ static void plan_caller(struct network_plan_builder *p, const struct supervised_
     const bool has_user = p->planner.is_fifth_level && has_release &&
                           !manifest_is_container(&it->manifest) &&
                           can_filter_processes(p->supervisor);
-    const struct planner_release release =
+    struct planner_release release =
         has_release ? network_plan_release_of(&it->manifest)
                     : (struct planner_release){.project = bytes_of_str(it->memo.isolated_project),
-                                               .is_isolated = true,
-                                               .is_internal = true};
+                                               .is_isolated = true};
+    release.is_internal = it->memo.is_internal;
     planner_add_caller(&p->planner, &release, has_user ? user_of_process(it) : 0,
                        p->planner.is_fifth_level ? slot : 0);
 }

@@ -31,8 +31,7 @@ struct planner_release network_plan_release_of(const struct manifest *m)
                                     .aliases = m->aliases,
                                     .project_names = m->project_names,
                                     .needs = m->needs,
-                                    .is_private = m->isolated && manifest_is_second_edition(m),
-                                    .is_internal = m->container.internal};
+                                    .is_private = m->isolated && manifest_is_second_edition(m)};
 }
 
 struct planner_ports network_plan_parse_ports(struct network_plan_builder *p, struct bytes text,

@@ -351,10 +351,6 @@ const char *manifest_validate_container(const struct manifest *m)
     if (m->container.mounts.count > 0 && m->dir.len == 0) {
         return "\"container.mounts\" takes its files from \"dir\": add \"dir: .\"";
     }
-    if (m->container.internal && m->sidecar_of.len > 0) {
-        return "a sidecar has no network of its own: move \"container.internal\" to the service in "
-               "\"sidecar_of\"";
-    }
     const char *fault = validate_mounted_files(m);
     if (fault != NULL) {
         return fault;

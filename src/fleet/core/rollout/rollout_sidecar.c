@@ -194,6 +194,14 @@ struct bytes rollout_find_primary_failure(struct rollout_service_evaluation *eva
                               "service that has a container network of its own",
                               BYTES_PRINT(service));
     }
+    /* The instances use the primary's network, but each of these commands has its own. */
+    const struct manifest *own = eval->candidate->manifest;
+    const bool has_commands = own->release.len + own->test.gate.len + own->test.smoke.len > 0;
+    if (own->container.internal != primary.container.internal &&
+        (own->container.internal || has_commands)) {
+        return ROLLOUT_FORMAT(eval, "sidecar_of: set container.internal to the value that %.*s has",
+                              BYTES_PRINT(service));
+    }
     return BYTES_LITERAL("");
 }
 

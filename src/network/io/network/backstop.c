@@ -1,4 +1,5 @@
-/* Keeps the node's private ports closed while its nftables table is missing (ADR 0194).
+/* Keeps the node's private ports closed, and its internal containers cut off, while its nftables
+ * table is missing (ADR 0194).
  *
  * The backstop is a set of IPsec policies, which no firewall program flushes and no process has to
  * keep alive. They encrypt nothing: they block the packets that lack NETPLAN_CHECKED_MARK, which
@@ -67,15 +68,26 @@ static void append_ports(const struct policy_list *list, bool is_udp, uint32_t f
 }
 
 /* Without the table, a container's packets would leave untranslated by the default route. */
-static void append_containers(const struct policy_list *list)
+static void append_containers(const struct policy_list *list, uint32_t address, uint8_t prefix_len)
 {
     const struct xfrm_selector from = {
-        .family = AF_INET, .saddr.a4 = htonl(NETPLAN_CONTAINERS), .prefixlen_s = 16};
+        .family = AF_INET, .saddr.a4 = htonl(address), .prefixlen_s = prefix_len};
     const struct xfrm_selector to = {
-        .family = AF_INET, .daddr.a4 = htonl(NETPLAN_CONTAINERS), .prefixlen_d = 16};
+        .family = AF_INET, .daddr.a4 = htonl(address), .prefixlen_d = prefix_len};
     append_policy(list, &from, XFRM_POLICY_IN, XFRM_POLICY_BLOCK);
     append_policy(list, &from, XFRM_POLICY_FWD, XFRM_POLICY_BLOCK);
     append_policy(list, &to, XFRM_POLICY_FWD, XFRM_POLICY_BLOCK);
+}
+
+/* These containers stay cut off also on a node that has neither the firewall nor the tunnel. */
+static void append_internal_containers(struct bytes plan, const struct policy_list *list)
+{
+    struct reader r = reader_of(plan);
+    for (struct netplan_entry entry; netplan_next_entry(&r, NETPLAN_INTERNAL, &entry);) {
+        if (entry.internal.listener.port == 0) {
+            append_containers(list, NETPLAN_CONTAINERS | entry.internal.slot, 32);
+        }
+    }
 }
 
 /* The range includes the tunnel's own port, so a node without its table decrypts nothing. */
@@ -83,7 +95,11 @@ static void list_planned_policies(struct bytes plan, const struct policy_list *l
 {
     struct reader r = reader_of(plan);
     struct netplan_port_range range;
-    if (!netplan_has_backstop(plan) || !netplan_find_port_range(plan, &range)) {
+    if (!netplan_find_port_range(plan, &range)) {
+        return;
+    }
+    if (!netplan_has_backstop(plan)) {
+        append_internal_containers(plan, list);
         return;
     }
     for (struct netplan_entry entry; netplan_read_entry(&r, &entry);) {
@@ -99,7 +115,7 @@ static void list_planned_policies(struct bytes plan, const struct policy_list *l
         append_ports(list, false, range.first, range.last, XFRM_POLICY_BLOCK);
     }
     if (netplan_has_containers(plan)) {
-        append_containers(list);
+        append_containers(list, NETPLAN_CONTAINERS, 16);
     }
 }
 

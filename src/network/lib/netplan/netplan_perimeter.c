@@ -392,8 +392,10 @@ enum err netplan_write_perimeter_chains(struct bytes plan, struct buf *to)
     if (netplan_find_entry(plan, NETPLAN_FIREWALL, &firewall)) {
         TRY(write_firewall(plan, &firewall.firewall, &range, to));
     }
-    if (netplan_has_backstop(plan)) {
+    if (netplan_has_backstop(plan) || netplan_has_kind(plan, NETPLAN_INTERNAL)) {
         TRY(write_backstop_marks(plan, &range, to));
+    }
+    if (netplan_has_backstop(plan)) {
         TRY(write_guard_marks(plan, &range, to));
     }
     TRY(write_former_peers(plan, &range, to));

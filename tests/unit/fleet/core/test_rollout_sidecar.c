@@ -116,6 +116,20 @@ static void a_sidecar_outlasts_the_drain_of_its_primary(void **state)
     assert_paired(1);
 }
 
+static void the_commands_of_a_sidecar_are_as_internal_as_its_primary(void **state)
+{
+    (void)state;
+    offer_containers();
+    submit(WEB);
+    deploy(SIDECAR "container.internal=true", MINUTES);
+    assert_ended(1, FLEET_FAILED, "sidecar_of: set container.internal to the value that web has");
+    submit(WEB "container.internal=true");
+    deploy(SIDECAR, MINUTES);
+    assert_int_equal(phase_of(2), FLEET_STABLE);
+    deploy(SIDECAR "release=migrate", MINUTES);
+    assert_ended(3, FLEET_FAILED, "sidecar_of: set container.internal to the value that web has");
+}
+
 static void a_sidecar_needs_a_container_service(void **state)
 {
     (void)state;
@@ -233,6 +247,7 @@ int main(void)
         STORY(sidecars_follow_releases_scaling_drains_and_lost_nodes),
         STORY(a_sidecar_outlasts_the_drain_of_its_primary),
         STORY(a_sidecar_needs_a_container_service),
+        STORY(the_commands_of_a_sidecar_are_as_internal_as_its_primary),
         STORY(the_volume_of_a_sidecar_keeps_its_service_on_the_node),
         STORY(anonymous_data_of_a_sidecar_passes_to_its_successor),
         STORY(a_primary_prefers_a_node_with_memory_for_its_sidecar),
