@@ -58,8 +58,8 @@ export const reason = {
   'the service was stopped before the rollout finished': '服务在部署完成前被停止',
   'the database {0:text} is outside every volume, and would be lost: run flotilla volume capture {1} VOLUME, or list the path in "disposable"':
     '数据库 {0} 不在任何数据卷中，将会丢失：请运行 flotilla volume capture {1} VOLUME，或把该路径列入“disposable”',
-  'this deployment discards data that {0} keeps outside every volume, such as {1:text}: save it with flotilla volume capture, or list it in "disposable"':
-    '本次部署会丢弃 {0} 存放在数据卷之外的数据，例如 {1}：请用 flotilla volume capture 保存，或把它列入“disposable”',
+  'a new release discards data that {0} keeps outside every volume, such as {1:text}: save it with flotilla volume capture, or list it in "disposable"':
+    '新版本会丢弃 {0} 存放在数据卷之外的数据，例如 {1}：请用 flotilla volume capture 保存，或把它列入“disposable”',
   '{0:text} of {1} was copied into the volume {2}: add it to "volumes"':
     '{1} 的 {0} 已复制到数据卷 {2}：请把该数据卷加入“volumes”',
   '(too long)': '（内容过长）',

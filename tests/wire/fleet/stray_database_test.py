@@ -5,9 +5,11 @@ import concurrent.futures
 import json
 import os
 import pathlib
+import pty
 import re
 import shutil
 import sqlite3
+import subprocess
 import sys
 from collections.abc import Mapping
 from typing import Any
@@ -66,6 +68,18 @@ def deploy(name: str, keys: Mapping[str, object], *flags: str, code: int = 0) ->
     return site.run("deploy", f"{name}.yaml", *flags, code=code)
 
 
+def decline_on_terminal(*args: str) -> str:
+    ours, theirs = pty.openpty()
+    os.write(ours, b"n\n")
+    done = subprocess.run([PROGRAM, *args, "--addr", f"127.0.0.1:{site.fleet.any().http}"], stdin=theirs, stderr=theirs, stdout=subprocess.DEVNULL,
+                          cwd=site.fleet.root, timeout=120, check=False)
+    shown = os.read(ours, 65536).decode()
+    os.close(theirs)
+    os.close(ours)
+    check(done.returncode == 1, shown)
+    return shown
+
+
 def follow_advice(output: str, command: str) -> dict[str, object]:
     volumes, = re.findall(r"volumes: (.*)", output)
     return {"volumes": json.loads(volumes), "run": " ".join([*re.findall(r"^  (mkdir .*)", output, re.MULTILINE), command])}
@@ -116,7 +130,8 @@ def a_release_stops_until_the_database_is_captured_with_every_acknowledged_write
     check(refusal in deploy("bills", {**keys, "tags": ["new"]}, "--dry-run", code=1), "a dry run does not predict that")
     check(refusal in deploy("bills", {**keys, "tags": ["new"]}, "--check"), "a check does not predict that")
     check(refusal not in deploy("bills", keys, "--dry-run"), "an unchanged service is rejected")
-    check(refusal in site.run("restart", "bills", code=1), "a restart discards the database")
+    output = site.run("restart", "bills", code=1)
+    check(refusal in output and "warning" not in output, output)
     check(refusal in site.run("secret", "set", "bills/key", given="2", code=1), "a new secret discards the database")
     check("is not in /var" in site.run("volume", "capture", "bills", "data", "/var", code=1), "the wrong directory is copied")
     check("bills-data" not in site.run("volume", "ls") and serving("bills")["pid"] == first["pid"], "a failure has left traces")
@@ -214,14 +229,18 @@ def files_of_users_are_reported_and_survive_a_crash_and_a_capture() -> None:
     site.fleet.wait_instance("cms", "it has restarted", lambda one: one["restarts"] == 1 and one["state"] == "ready")
     wait_for_files("cms", "/app/data/db.json", "/app/data/uploads/a.png", "/app/data/uploads/b.png")
     check("such as /app/data/" in deploy("cms", {**keys, "tags": ["new"]}, "--dry-run"), "a release is silent")
+    check("Deploy, and discard that data?" in decline_on_terminal("deploy", "cms.yaml"), "a deployment does not ask")
+    check("Continue?" in decline_on_terminal("stop", "cms"), "a stop does not ask")
     check("discards" not in deploy("cms", {**keys, "disposable": ["/app/data"]}, "--dry-run"), "disposable files cause a warning")
     check("name their directory" in site.run("volume", "capture", "cms", "data", code=1), "nothing is copied")
     output = site.run("volume", "capture", "cms", "data", "/app/data")
+    keys["env"] = {"KEY": "secret:key"}
+    site.run("secret", "set", "cms/key", given="1")
     check("discards" not in deploy("cms", {**keys, **follow_advice(output, run)}), "captured files cause a warning")
     check(inside("cms", "cd /app/data; cat db.json uploads/*").split() == ["1", "1", "2"], "files are lost")
     inside("cms", "echo 1 > /app/upload")
     wait_for_files("cms", "/app/upload")
-    check("such as /app/upload" in deploy("cms", {**keys, **follow_advice(output, run), "tags": ["new"]}), "a release is silent")
+    check("a restart discards files such as /app/upload" in site.run("secret", "set", "cms/key", given="2"), "a new secret is silent")
 
 
 def other_systems_are_recognized_and_a_long_list_is_summed_up() -> None:

@@ -141,17 +141,29 @@ static bool warn_of_stray_data(const struct cli_work *work, const json_t *servic
     return has_warned && client_number(service, "edition") >= 2;
 }
 
+/* True if the cluster rejects a restart of the service, and says why. */
+static bool has_protected_database(const json_t *service)
+{
+    bool found = false;
+    JSON_IN_FOREACH (one, json_object_get(service, "instances")) {
+        found |= json_array_size(json_object_get(one, CLI_STRAY_DATABASES)) > 0;
+    }
+    return found && client_number(service, "edition") >= 2;
+}
+
 static bool warn_of_discarded_instances(const struct cli_work *work, const char *name,
                                         enum cli_anonymous_action action, uint64_t count)
 {
     char path[2 * CLI_FLEET_PATH_MAX];
     (void)snprintf(path, sizeof(path), CLI_FLEET_SERVICES "/%s", name);
     json_t *service = cli_fleet_try_get(&work->client, path);
-    const bool scales = action == CLI_ANONYMOUS_SCALE;
-    const bool needs_confirmation =
-        (!scales || count < client_number(service, "count")) &&
-        warn_of_stray_data(work, service, 0,
-                           scales && count > 0 ? "scaling down can discard" : "this discards");
+    const char *effect = "this discards";
+    if (action == CLI_ANONYMOUS_SCALE) {
+        effect = count < client_number(service, "count") ? "scaling down can discard" : NULL;
+    } else if (action == CLI_ANONYMOUS_RESTART || action == CLI_ANONYMOUS_NEW_VALUES) {
+        effect = has_protected_database(service) ? NULL : "a restart discards";
+    }
+    const bool needs_confirmation = effect != NULL && warn_of_stray_data(work, service, 0, effect);
     json_decref(service);
     return needs_confirmation;
 }
@@ -177,7 +189,8 @@ bool cli_anonymous_warn_of_action(const struct cli_work *work, const char *servi
             effect = "a later deployment will not get";
         } else if (action == CLI_ANONYMOUS_SCALE && exceeds_count(volumes, volume, count)) {
             effect = "scaling down can leave behind";
-        } else if (action == CLI_ANONYMOUS_REPLACE && json_member_is_true(volume, "overlaps")) {
+        } else if ((action == CLI_ANONYMOUS_ROLLBACK || action == CLI_ANONYMOUS_RESTART) &&
+                   json_member_is_true(volume, "overlaps")) {
             effect = "without \"rollout.order: stop-first\", the new instance starts without";
         }
         if (effect != NULL) {

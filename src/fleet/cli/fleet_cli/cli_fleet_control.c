@@ -57,7 +57,7 @@ static int roll_service_back(const struct cli_work *work)
     client_find_key(&work->client);
     CLIENT_TRY(cli_fleet_resolve_service_to_change(work));
     const char *name = work->words.at[0];
-    (void)cli_anonymous_warn_of_action(work, name, CLI_ANONYMOUS_REPLACE, 0);
+    (void)cli_anonymous_warn_of_action(work, name, CLI_ANONYMOUS_ROLLBACK, 0);
     cli_watch_open(&watch, work);
     const char *action =
         fleet_options(work)->allow_unprotected ? "rollback?allow-unprotected" : "rollback";
@@ -488,7 +488,7 @@ static int apply_action_to_selection(const struct cli_work *work, const char *ac
     cli_name_changed_project(work, project, &selection);
     const bool stops = strcmp(action, "stop") == 0;
     const bool ends_instances = stops || strcmp(action, "restart") == 0;
-    const enum cli_anonymous_action effect = stops ? CLI_ANONYMOUS_STOP : CLI_ANONYMOUS_REPLACE;
+    const enum cli_anonymous_action effect = stops ? CLI_ANONYMOUS_STOP : CLI_ANONYMOUS_RESTART;
     if (selection.project != NULL) {
         int code = ends_instances && warn_of_project_data(work, selection.services, effect)
                        ? cli_confirm(work, "Continue?")

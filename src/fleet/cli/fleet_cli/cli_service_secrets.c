@@ -6,6 +6,7 @@
 #include "file/file.h"
 #include "file/password_prompt.h"
 #include "fleet_cli/cli_deploy.h"
+#include "fleet_cli/cli_volume.h"
 #include "fleet_cli/fleet_cli.h"
 #include "grid/grid.h"
 #include "json_in/json_in.h"
@@ -141,6 +142,7 @@ static int print_redeployed_services(const struct cli_work *work, const json_t *
             cli_fleet_print(
                 work, "%s: rolling out release %u with the new value; see flotilla releases %s",
                 name, cli_fleet_uint_field(row, "release"), name);
+            (void)cli_anonymous_warn_of_action(work, name, CLI_ANONYMOUS_NEW_VALUES, 0);
         } else {
             code = client_fail(&work->client, CLIENT_FAILED,
                                "cannot redeploy %s with the new value: %s", name,
@@ -156,6 +158,19 @@ static int print_redeployed_services(const struct cli_work *work, const json_t *
     return code;
 }
 
+/* The deployment does not know yet which of its services use the values. */
+static void warn_of_discarded_data(const struct cli_work *work, const char *project)
+{
+    char path[CLI_FLEET_PATH_MAX];
+    (void)snprintf(path, sizeof(path), CLI_FLEET_SERVICES "?project=%s", project);
+    json_t *answer = cli_fleet_try_get(&work->client, path);
+    JSON_IN_FOREACH (service, json_object_get(answer, "services")) {
+        (void)cli_anonymous_warn_of_action(work, client_text(service, "name"),
+                                           CLI_ANONYMOUS_NEW_VALUES, 0);
+    }
+    json_decref(answer);
+}
+
 /* Adds the deployment's outcome to `row`, for --json. */
 static int follow_restart(const struct cli_work *work, json_t *row)
 {
@@ -167,6 +182,7 @@ static int follow_restart(const struct cli_work *work, json_t *row)
     }
     cli_fleet_print(work, "%s: deployment %u restarts the services with the new values", project,
                     number);
+    warn_of_discarded_data(work, project);
     const int code = fleet_options(work)->detach
                          ? CLIENT_OK
                          : cli_fleet_follow_deployment(work, project, number);

@@ -57,8 +57,10 @@ json_t *cli_volume_pinned_services(const struct cli_work *work, uint64_t node);
 
 enum cli_anonymous_action {
     CLI_ANONYMOUS_STOP,
-    CLI_ANONYMOUS_REPLACE,
-    CLI_ANONYMOUS_SCALE, /* to `count` instances */
+    CLI_ANONYMOUS_ROLLBACK,
+    CLI_ANONYMOUS_RESTART,
+    CLI_ANONYMOUS_NEW_VALUES, /* a restart, if the service uses the values */
+    CLI_ANONYMOUS_SCALE,      /* to `count` instances */
     CLI_ANONYMOUS_REMOVE
 };
 

@@ -76,7 +76,7 @@ static enum err describe_loss(const struct stray_check *check, const struct flee
                             BYTES_PRINT(path), id);
     }
     return err_note_set(note, ERR_OK,
-                        "this deployment discards data that %s keeps outside every volume, such as "
+                        "a new release discards data that %s keeps outside every volume, such as "
                         "%.*s: save it with flotilla volume capture, or list it in \"disposable\"",
                         id, BYTES_PRINT(path));
 }
