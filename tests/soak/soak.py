@@ -29,6 +29,7 @@ import soak_visitors  # noqa: E402
 import steps_backup  # noqa: E402
 import steps_cluster  # noqa: E402
 import steps_database  # noqa: E402
+import steps_network  # noqa: E402
 import steps_project  # noqa: E402
 from machines import PROGRAM, run  # noqa: E402
 from rig import check  # noqa: E402
@@ -45,6 +46,7 @@ PROJECT_STEPS: dict[str, Callable[[Turn], None]] = {step.__name__: step for step
     steps_database.rename_database, steps_project.remove_service, steps_backup.restore, steps_backup.restore_to_time,
     steps_backup.verify_backup, steps_database.upgrade_database, steps_database.load_dump)}
 CLUSTER_STEPS: dict[str, Callable[[Turn], None]] = {step.__name__: step for step in (
+    steps_network.internal_container,
     steps_backup.back_up, steps_backup.copy_to_staging, steps_backup.add_offsite_backups, steps_cluster.preview, steps_cluster.drain,
     steps_cluster.upgrade, steps_cluster.rotate_cluster_secret, steps_cluster.replace_machine, steps_cluster.lose_machine, steps_cluster.weeks_pass,
     steps_database.convert_database, steps_database.capture_database)}
