@@ -92,7 +92,7 @@ enum catalog_audience {
  * see a single registration: the deployed one, or else the first healthy one of Consul's, Eureka's,
  * ZooKeeper's and Nacos's. Other audiences see that single registration and, unless it is the
  * deployed one, all of Consul's. Nacos clients never see the deployed registration of a process
- * that uses Nacos itself. */
+ * with CATALOG_PROCESS_NACOS. */
 struct catalog_ask {
     struct bytes service;
     enum registry_origin by; /* the clients' protocol; 0 means Consul */

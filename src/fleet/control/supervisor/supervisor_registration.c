@@ -344,7 +344,18 @@ struct name_search {
     struct table_txn *txn;
 };
 
-/* Makes the instance whose process has registered with Nacos write its record again. */
+/* True if a Nacos registration contradicts the listing of the deployed instance: it has the
+ * deployed name, and either takes that listing's place or is in another namespace. Its `service` is
+ * then NAME or NAMESPACE##GROUP@@NAME, and neither qualifier can contain '@' or '#'. */
+static bool replaces_deployed_listing(struct bytes service, const char *deployed)
+{
+    const size_t at = bytes_find(service, '@');
+    const bool has_namespace = bytes_find(service, '#') < at && at + 2 < service.len;
+    return bytes_eq_nocase(has_namespace ? bytes_from(service, at + 2) : service,
+                           bytes_of_str(deployed));
+}
+
+/* Makes the instance whose process has made such a registration write its record again. */
 static enum err note_nacos_registration(const struct name_search *search,
                                         const struct registry_instance *instance)
 {
@@ -352,7 +363,8 @@ static enum err note_nacos_registration(const struct name_search *search,
     TRY(catalog_process_id_of(search->txn, instance, &id));
     MAP_FOREACH (node, &search->names->supervisor->instances) {
         struct supervised_instance *it = CONTAINER_OF(node, struct supervised_instance, by_key);
-        if (!it->uses_nacos && bytes_eq(it->id, id)) {
+        if (!it->uses_nacos && bytes_eq(it->id, id) &&
+            replaces_deployed_listing(instance->service, it->key.name)) {
             it->uses_nacos = true;
             supervised_schedule_evaluation(it);
         }
