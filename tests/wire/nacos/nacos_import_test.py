@@ -215,7 +215,12 @@ def a_folder_has_groups_or_only_documents() -> None:
     (folder / "a.b/deep").mkdir()
     (folder / "a.b/deep/file").write_text("x")
     (folder / "a.b/link").symlink_to("nowhere")
-    says(import_path(folder, "--namespace", "faults", code=1), "a.b/deep/file was skipped", "a.b/link was skipped: No such file", "copied: 4")
+    (folder.parent / "documents-private").write_text("x")
+    (folder / "a.b/private").symlink_to("../../documents-private")
+    (folder / "a.b/own").symlink_to("../top.yml")
+    (folder / "config.sql").write_text(MYSQLDUMP)
+    says(import_path(folder, "--namespace", "faults", code=1), "a.b/deep/file was skipped", "a.b/link was skipped",
+         "a.b/private was skipped: it is a link", "config.sql was skipped: it is an SQL dump", "copied: 5")
 
 
 CASES = [dumps_of_different_tools_give_the_same_documents, a_dump_is_patched_by_its_updates_or_they_are_named, an_unusable_dump_changes_nothing,

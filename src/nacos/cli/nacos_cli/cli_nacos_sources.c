@@ -8,6 +8,8 @@
 #include "text/text.h"
 
 #include <errno.h>
+#include <limits.h>
+#include <stdlib.h>
 #include <unistd.h>
 
 enum {
@@ -21,10 +23,22 @@ static int reject_source(const struct cli_work *work, struct bytes name, struct 
                        BYTES_PRINT(name), note->text);
 }
 
+static bool has_sql_extension(struct bytes path)
+{
+    return path.len >= 4 && bytes_eq_nocase(bytes_from(path, path.len - 4), BYTES_LITERAL(".sql"));
+}
+
+static bool names_table(struct bytes file)
+{
+    return file.len > 0 &&
+           memmem(file.data, file.len, "config_info", strlen("config_info")) != NULL;
+}
+
 /* ---- folders --------------------------------------------------------------------------------- */
 
 struct folder_listing {
     const char *default_group;
+    char *root; /* the folder's real path */
     struct file_tree_walk walk;
     struct buf path;
     size_t lengths[FILE_TREE_DEPTH_MAX + 1]; /* of the path of the folder at each depth */
@@ -33,11 +47,28 @@ struct folder_listing {
     size_t hidden;
 };
 
-/* Follows a link to a file, as in a mounted ConfigMap. A pipe would block. */
-static enum err read_entry(const struct file_tree_entry *entry, struct buf *to,
+/* A mounted ConfigMap has links within itself. Any other link in a checkout could publish a private
+ * file of this computer. */
+static bool leads_outside(const struct folder_listing *listing, const struct file_tree_entry *entry)
+{
+    BUF_LOCAL(link, PATH_MAX);
+    char target[PATH_MAX];
+    const size_t len = strlen(listing->root);
+    return buf_printf(&link, "%s/%.*s%s%c", listing->root, (int)listing->lengths[entry->depth],
+                      (const char *)listing->path.data, entry->name, 0) != ERR_OK ||
+           realpath((const char *)link.data, target) == NULL ||
+           strncmp(target, listing->root, len) != 0 || target[len] != '/';
+}
+
+/* A pipe would block. */
+static enum err read_entry(const struct folder_listing *listing,
+                           const struct file_tree_entry *entry, struct buf *to,
                            struct err_note *why)
 {
     struct stat status;
+    if (S_ISLNK(entry->status.st_mode) && leads_outside(listing, entry)) {
+        return err_note_set(why, ERR_BAD_INPUT, "it is a link to no file within the folder");
+    }
     const int fd = openat(entry->parent, entry->name, O_RDONLY | O_NONBLOCK | O_CLOEXEC);
     if (fd < 0) {
         return err_note_set(why, ERR_IO, "%s", err_system_text(err_from_errno(errno)));
@@ -46,7 +77,10 @@ static enum err read_entry(const struct file_tree_entry *entry, struct buf *to,
                              ? file_read_fd(fd, to, why)
                              : err_note_set(why, ERR_BAD_INPUT, "it is not a regular file");
     (void)close(fd);
-    return err;
+    return err == ERR_OK && has_sql_extension(bytes_of_str(entry->name)) &&
+                   names_table(buf_bytes(to))
+               ? err_note_set(why, ERR_BAD_INPUT, "it is an SQL dump; import that file by itself")
+               : err;
 }
 
 static enum err add_entry(struct folder_listing *listing, const struct file_tree_entry *entry,
@@ -73,7 +107,7 @@ static enum err add_entry(struct folder_listing *listing, const struct file_tree
                    : err_note_set(note, ERR_IO, "%s: %s", entry->name,
                                   err_system_text(err_from_errno(errno)));
     }
-    const bool is_read = read_entry(entry, &content, &why) == ERR_OK;
+    const bool is_read = read_entry(listing, entry, &content, &why) == ERR_OK;
     const struct bytes kept =
         is_read ? buf_bytes(&content) : bytes_of(why.text, strlen(why.text) + 1);
     struct nacos_loose_file file = {
@@ -90,10 +124,10 @@ static enum err add_entry(struct folder_listing *listing, const struct file_tree
 static enum err read_folder(const char *path, const char *default_group,
                             struct nacos_export *export, struct err_note *note)
 {
-    struct folder_listing listing = {.default_group = default_group};
+    struct folder_listing listing = {.default_group = default_group, .root = mem_alloc(PATH_MAX)};
     enum err err = ERR_OK;
-    const int fd = open(path, O_RDONLY | O_DIRECTORY | O_CLOEXEC); /* `path` may be a link */
-    if (fd < 0 || !file_tree_enter(&listing.walk, fd, ".")) {
+    if (realpath(path, listing.root) == NULL ||
+        !file_tree_enter(&listing.walk, AT_FDCWD, listing.root)) {
         listing.walk.error = errno;
     }
     buf_init(&listing.path, SIZE_MAX); /* bounded by the depth */
@@ -111,9 +145,7 @@ static enum err read_folder(const char *path, const char *default_group,
         export->system_files += listing.hidden;
     }
     file_tree_close(&listing.walk);
-    if (fd >= 0) {
-        (void)close(fd);
-    }
+    mem_free(listing.root);
     buf_done(&listing.path);
     buf_done(&listing.files);
     arena_done(&listing.arena);
@@ -124,10 +156,8 @@ static enum err read_folder(const char *path, const char *default_group,
 
 static bool is_dump(struct bytes path, struct bytes file)
 {
-    return (path.len >= 4 &&
-            bytes_eq_nocase(bytes_from(path, path.len - 4), BYTES_LITERAL(".sql"))) ||
-           (file.len > 0 && !bytes_has_prefix(file, BYTES_LITERAL("PK")) &&
-            memmem(file.data, file.len, "config_info", strlen("config_info")) != NULL);
+    return has_sql_extension(path) ||
+           (!bytes_has_prefix(file, BYTES_LITERAL("PK")) && names_table(file));
 }
 
 int cli_nacos_read_path(const struct cli_work *work, const char *path, struct nacos_export *export)
