@@ -6,6 +6,7 @@ nacos_projects_test.py PROGRAM [CASE...]. The test sends the requests of the dep
 
 import json
 import pathlib
+import re
 import sys
 from typing import Any
 
@@ -46,6 +47,10 @@ def connect_to_zookeeper(token: str) -> jute.Link:
     return link
 
 
+def missing_entries() -> set[str]:
+    return set(re.findall(r'Add \\"external:(\w+)', site.ask(site.admin_token, "GET", "/v1/flotilla/problems").text()))
+
+
 def has(text: str, *parts: str) -> None:
     check(all(part in text for part in parts), f"expected {parts} in: {text}")
 
@@ -62,6 +67,19 @@ def a_process_that_has_registered_is_listed_only_where_it_says() -> None:
         check(listed("orders") == ports, method)
     nacos(token, "DELETE", "ns/instance", **me, namespaceId="test")
     check(site.ask(site.admin_token, "GET", "/v1/health/service/orders?passing").json(), "Consul clients have lost the instance")
+
+
+def other_names_and_groups_leave_the_deployed_listing() -> None:
+    """The marker shows that the supervisor has read the earlier registrations."""
+    site.deploy("dubbo", {**SERVER, "project": "rpc", "needs": ["registry:nacos", "register:alias"]})
+    site.deploy("marker", {**SERVER, "project": "rpc"})
+    port, token = process_of("dubbo")
+    for name, more in (INTERFACE, {}), ("dubbo", {"groupName": "RPC"}), ("alias", {"namespaceId": "test"}):
+        check(nacos(token, "POST", "ns/instance", serviceName=name, ip="127.0.0.1", port=port, **more).status == 200, name)
+    marker, token = process_of("marker")
+    nacos(token, "POST", "ns/instance", serviceName="marker", ip="127.0.0.1", port=marker, namespaceId="test")
+    wait_until("the later registration takes effect", lambda: listed("marker") == [])
+    check(listed("dubbo") == [port], "the callers of the deployed name have lost the process")
 
 
 def the_listing_survives_a_restart_of_the_server() -> None:
@@ -91,6 +109,11 @@ def an_external_entry_grants_discovery_in_every_registry() -> None:
     registries = ["registry:nacos", "registry:eureka", "registry:zookeeper"]
     has(site.deploy("mover", {**SERVER, "project": "move", "needs": [*registries, "legacy"]}), "isolated project cannot discover legacy", "external:legacy")
     has(nacos(process_of("mover")[1], "GET", "ns/instance/list", serviceName="legacy").text(), 'add "external:legacy" to "needs"')
+    for name in "seata", "sibling":
+        nacos(process_of("mover")[1], "GET", "ns/instance/list", serviceName=name)
+    wait_until("the problems name the entries", lambda: missing_entries() == {"seata", "sibling"})
+    site.deploy("sibling", {"project": "move", "isolated": True, "job": {}, "run": "true"})
+    wait_until("a deployed service needs no entry", lambda: missing_entries() == {"seata"})
 
     site.deploy("mover", {**SERVER, "project": "move", "needs": [*registries, "external:seata", "external:legacy", f"external:{INTERFACE}", "external:later"]})
     token = process_of("mover")[1]
@@ -100,12 +123,23 @@ def an_external_entry_grants_discovery_in_every_registry() -> None:
     znodes.close()
     eureka = rig.ask(site.ports["eureka"], "GET", "/eureka/apps", headers={"Authorization": f"Bearer {token}"}).text()
     check("LEGACY" in eureka and "SECRET" not in eureka, eureka)
+    denials = site.ask(site.admin_token, "GET", "/v1/flotilla/access/denials")
+    check(denials.status == 200 and "external:secret" not in denials.text(), "a shortened list counts as a denial")
     check([len(site.ask(token, "GET", f"/v1/health/service/{name}").json()) for name in ("legacy", "secret")] == [1, 0], "Consul")
+    wait_until("only the denied lookup is a problem", lambda: missing_entries() == {"secret"})
     check(nacos(token, "POST", "ns/instance", serviceName="seata", ip="127.0.0.1", port=3).status == 403, "the entry grants registering")
 
     check(listed("later", token) == [], "a name without instances")
-    site.deploy("later", {**SERVER, "project": "other", "needs": ["external:seata"]})
-    check(nacos(token, "GET", "ns/instance/list", serviceName="later").status == 403, "the entry grants another project's service")
+    later = {**SERVER, "project": "other", "needs": ["external:seata"]}
+    offered = {**later, "offer": ["service to move"]}
+    has(site.deploy("later", offered, code=1), "mover would lose external:later")
+    check("cannot discover" not in site.deploy("mover", {**SERVER, "project": "move", "needs": ["registry:nacos", "external:later", "later"]}), "a warning")
+    has(site.deploy("later", later, code=1), 'offer: "service to move"')
+    site.deploy("later", offered)
+    token = process_of("mover")[1]
+    check(listed("later", token) == [process_of("later")[0]], "the caller has lost the moved service")
+    site.deploy("later", later)
+    wait_until("the entry does not grant another project's service", lambda: nacos(token, "GET", "ns/instance/list", serviceName="later").status == 403)
 
 
 def only_an_operator_grants_an_external_entry() -> None:
@@ -126,21 +160,32 @@ def dubbo_publishes_the_metadata_of_its_application() -> None:
 
 
 def a_change_that_reaches_no_service_is_a_problem() -> None:
-    def publish(content: str, tenant: str = "") -> None:
-        check(nacos(site.admin_token, "POST", "cs/configs", dataId="orders.yml", group="G", tenant=tenant, content=content).status == 200, "publish")
+    def publish(content: str, tenant: str = "", name: str = "orders.yml") -> None:
+        check(nacos(site.admin_token, "POST", "cs/configs", dataId=name, group="G", tenant=tenant, content=content).status == 200, "publish")
 
     def is_reported() -> bool:
         return "No deployed service gets the change of nacos/public/G/orders.yml" in site.ask(site.admin_token, "GET", "/v1/flotilla/problems").text()
 
     publish("old", "shop/public")
+    publish("old", "shop/public", "outside.yml")
+    check(nacos(process_of("orders")[1], "GET", "cs/configs", dataId="orders.yml", group="G").text() == "old", "the project's document")
     publish("new")
+    publish("new", name="outside.yml")  # no service has requested it, so this later change must not be named
     wait_until("the change is reported", is_reported)
     publish("newer", "shop/public")
     wait_until("the project's own change ends the problem", lambda: not is_reported())
     publish("newest")
     wait_until("the next change is reported", is_reported)
-    site.deploy("reader", {**SERVER, "isolated": False})
+    site.deploy("reader", {**SERVER, "project": "grown", "isolated": False})
     wait_until("a reader ends the problem", lambda: not is_reported())
+
+
+def a_project_does_not_lose_the_shared_documents_by_isolation() -> None:
+    file = {**SERVER, "project": "grown", "edition": 2}
+    has(site.deploy("reader", file, code=1), "isolation takes the shared Nacos documents from grown", "--from-shared --project grown")
+    has(site.run("import", "nacos", "--from-shared", "--project", "grown"), "copied: 2")
+    site.deploy("reader", file)
+    check(nacos(process_of("reader")[1], "GET", "cs/configs", dataId="orders.yml", group="G").text() == "newest", "the copy")
 
 
 def an_environment_does_not_start_without_documents() -> None:
@@ -164,10 +209,12 @@ def an_environment_does_not_start_without_documents() -> None:
     has(site.run("kv", "get", "blog/nacos/dev/G/web.yml", context=reader, code=1), "Permission denied")
 
 
-CASES = [a_process_that_has_registered_is_listed_only_where_it_says, the_listing_survives_a_restart_of_the_server,
+CASES = [a_process_that_has_registered_is_listed_only_where_it_says, other_names_and_groups_leave_the_deployed_listing,
+         the_listing_survives_a_restart_of_the_server,
          with_edition_2_a_nacos_client_is_not_listed_before_it_registers, an_external_entry_grants_discovery_in_every_registry,
          only_an_operator_grants_an_external_entry, dubbo_publishes_the_metadata_of_its_application,
-         a_change_that_reaches_no_service_is_a_problem, an_environment_does_not_start_without_documents]
+         a_change_that_reaches_no_service_is_a_problem, a_project_does_not_lose_the_shared_documents_by_isolation,
+         an_environment_does_not_start_without_documents]
 
 if __name__ == "__main__":
     site = SecuredNode(pathlib.Path(sys.argv[1]).resolve(), "zookeeper", "eureka")

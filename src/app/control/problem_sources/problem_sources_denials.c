@@ -3,11 +3,38 @@
 #include "problem_sources/problem_sources_priv.h"
 
 #include "denials/denials.h"
-#include "fleet/fleet.h"
+#include "fleet/fleet_project.h"
 #include "manifest/manifest.h"
 
 /* A client may try only once, when it starts. */
 #define REPORTED_FOR CLK_S(3600)
+
+struct callee_search {
+    struct table_txn *txn;
+    struct bytes project;
+    struct bytes name;
+};
+
+static enum err stop_at_callee(void *context, const struct fleet_row *row)
+{
+    const struct callee_search *search = context;
+    struct fleet_membership callee;
+    TRY(fleet_get_membership(search->txn, row->name, &callee));
+    return bytes_eq_nocase(row->name, search->name) ||
+                   (bytes_eq(callee.project, search->project) &&
+                    bytes_eq_nocase(callee.short_name, search->name))
+               ? ERR_EXISTS
+               : ERR_OK;
+}
+
+/* A caller may start before the service that it looks up is deployed. */
+static bool is_still_external(struct table_txn *txn, const struct manifest *caller,
+                              const char *name)
+{
+    struct callee_search search = {txn, caller->project, bytes_of_str(name)};
+    return caller->isolated && fleet_each_row(txn, FLEET_SERVICE, BYTES_LITERAL(""), stop_at_callee,
+                                              &search) != ERR_EXISTS;
+}
 
 /* True if the service was removed, or if the needs of its newest release grant the permission. */
 static bool is_obsolete(struct table_txn *txn, const struct denial *denial)
@@ -25,14 +52,17 @@ static bool is_obsolete(struct table_txn *txn, const struct denial *denial)
     struct manifest manifest;
     struct buf needs;
     const char *reason = NULL;
+    bool is_resolved = false;
     manifest_arena_init(&arena);
     buf_init(&needs, SIZE_MAX);
     if (manifest_load(row.release.manifest, &arena, &manifest, &reason) == ERR_OK) {
         for (uint32_t i = 0; i < manifest.needs.count; i++) {
             CHECK_OK(buf_printf(&needs, "%.*s\n", BYTES_PRINT(manifest.needs.at[i].name)));
         }
+        is_resolved =
+            denial_is_resolved_by(denial, buf_bytes(&needs)) ||
+            (denial_is_external(denial) && !is_still_external(txn, &manifest, denial->name));
     }
-    const bool is_resolved = denial_is_resolved_by(denial, buf_bytes(&needs));
     buf_done(&needs);
     arena_done(&arena);
     return is_resolved;

@@ -315,7 +315,7 @@
       "{subject} lacks a permission",                                                              \
       "ACLs denied a {protocol} request, or filtered its result: {request}.",                      \
       "{remedy}")                                                                                  \
-    X(PROBLEM_DOCUMENT_UNREAD, "document_unread", CLUSTER, WARNING, 0, 0,                          \
+    X(PROBLEM_DOCUMENT_UNREAD, "document_unread", CLUSTER, WARNING, 0, IS_LOCAL,                   \
       "No deployed service gets the change of {key}",                                              \
       "The project {project} is isolated, and reads only its own Nacos documents. Changes of "     \
       "the last day that no project has: {documents}.",                                            \

@@ -77,6 +77,27 @@ static bool suggest_need(const struct access_rule *wanted, char dest[ACCESS_NEED
     return access_need_for_permission(&wide, dest) && strpbrk(dest, "\"\\") == NULL;
 }
 
+/* Like suggest_need, but an isolated project needs another entry for a service that is not
+ * deployed. */
+static bool suggest_need_of(const struct access_holder *who, const struct access_rule *wanted,
+                            char dest[ACCESS_NEED_MAX + 1])
+{
+    if (!suggest_need(wanted, dest)) {
+        return false;
+    }
+    const bool is_external = wanted->resource == ACCESS_SERVICE && wanted->level == ACCESS_READ &&
+                             !wanted->is_prefix && access_is_isolated(who) &&
+                             access_find_member(access_members_known_to(who),
+                                                access_cluster_name(who, wanted->name)) == NULL;
+    return !is_external || snprintf(dest, ACCESS_NEED_MAX + 1, "external:%.*s",
+                                    BYTES_PRINT(wanted->name)) <= ACCESS_NEED_MAX;
+}
+
+bool denial_is_external(const struct denial *denial)
+{
+    return access_need_parse(bytes_of_str(denial->need)).kind == ACCESS_NEED_EXTERNAL;
+}
+
 void denial_format_hint(const struct access_holder *who, const struct access_rule *wanted,
                         char dest[DENIAL_REMEDY_MAX])
 {
@@ -88,18 +109,17 @@ void denial_format_hint(const struct access_holder *who, const struct access_rul
         return;
     }
     if (wanted->resource == ACCESS_SERVICE) {
-        const struct access_members members = access_members_known_to(who);
+        const struct access_member *callee =
+            access_find_member(access_members_known_to(who), wanted->name);
         in_project.name = access_name_in_project(who, wanted->name);
-        needs_offer = wanted->level == ACCESS_READ && !wanted->is_prefix &&
-                      access_are_separated(who->member, access_find_member(members, wanted->name));
+        needs_offer = wanted->level == ACCESS_READ && !wanted->is_prefix && callee != NULL &&
+                      access_are_separated(who->member, callee);
     }
-    if (suggest_need(&in_project, need)) {
-        const bool is_external =
-            needs_offer && access_find_member(access_members_known_to(who), wanted->name) == NULL;
-        (void)snprintf(
-            dest, DENIAL_REMEDY_MAX, " - add \"%s%s\" to \"needs\" in the service file of %.*s%s",
-            is_external ? "external:" : "", need, BYTES_PRINT(who->service),
-            needs_offer && !is_external ? "; the other service's file must also offer it" : "");
+    if (suggest_need_of(who, &in_project, need)) {
+        (void)snprintf(dest, DENIAL_REMEDY_MAX,
+                       " - add \"%s\" to \"needs\" in the service file of %.*s%s", need,
+                       BYTES_PRINT(who->service),
+                       needs_offer ? "; the other service's file must also offer it" : "");
     }
 }
 
@@ -121,6 +141,10 @@ static uint32_t count_streams(struct bytes needs)
 bool denial_is_resolved_by(const struct denial *denial, struct bytes needs)
 {
     const struct access_rule wanted = denial_permission(denial);
+    if (denial_is_external(denial)) { /* `flotilla deploy` has warned of a plain name */
+        return access_needs_have(needs, ACCESS_NEED_EXTERNAL, wanted.name) ||
+               access_needs_have(needs, ACCESS_NEED_SERVICE, wanted.name);
+    }
     /* A stream's subjects are not known here. If the stream lacks them, a new record follows. */
     if (wanted.resource == ACCESS_SUBJECT && count_streams(needs) > denial->stream_count) {
         return true;
@@ -252,7 +276,8 @@ static void describe_request(struct denial *denial, const struct denied_request 
         (void)net_ip_format(&peer, denial->address);
     }
     denial->stream_count = count_streams(request->who->needs);
-    if (denial->service[0] == '\0' || !suggest_need(&request->wanted, denial->need)) {
+    if (denial->service[0] == '\0' ||
+        !suggest_need_of(request->who, &request->wanted, denial->need)) {
         denial->need[0] = '\0';
     }
 }

@@ -96,6 +96,8 @@ bool denials_visit(struct denials *denials, clk_ns now,
 struct access_rule denial_permission(const struct denial *denial);
 /* Writes a sentence that says how to give the client the permission. */
 void denial_remedy(const struct denial *denial, char dest[DENIAL_REMEDY_MAX]);
+/* True if an isolated service has looked up a name that no deployed service had at that time. */
+bool denial_is_external(const struct denial *denial);
 /* True if a service that now has these needs no longer lacks the permission. */
 bool denial_is_resolved_by(const struct denial *denial, struct bytes needs);
 

@@ -115,7 +115,7 @@ static inline bool cli_deploy_is_environment(const struct deploy_command *d)
 
 /* For an environment: fails if its name looks like a typo, or if it would inherit something that
  * only one project can have. Warns of inherited variables that lead to production. Fails or warns
- * if the environment lacks Nacos documents. */
+ * if the environment, or a project that becomes isolated, lacks Nacos documents. */
 int cli_deploy_review_environment(const struct deploy_command *d);
 
 /* ---- cli_deploy_from_env.c ------------------------------------------------------------------- */

@@ -373,37 +373,76 @@ static bool has_documents(const struct deploy_command *d, struct bytes isolated_
     return found;
 }
 
+static bool needs_nacos(const struct deploy_command *d)
+{
+    bool found = false;
+    for (const struct deploy_service_definition *s = d->services; s < d->services + d->count; s++) {
+        found |= s->is_chosen && manifest_has_need(&s->manifest, ACCESS_NEED_NACOS);
+    }
+    return found;
+}
+
+/* True if a service of the file runs without isolation, and so reads the shared documents. */
+static bool reads_shared_documents(const struct deploy_command *d)
+{
+    json_t *response = client_try_get_json(&d->work->client, CLI_FLEET_SERVICES);
+    bool found = false;
+    JSON_IN_FOREACH (service, json_object_get(response, "services")) {
+        const char *project = client_text(service, "project");
+        bool is_own = bytes_eq_str(d->services->manifest.project, project);
+        for (size_t i = 0; i < d->count && project[0] == '\0'; i++) { /* --adopt moves it */
+            is_own |= bytes_eq_str(d->services[i].manifest.name, client_text(service, "name"));
+        }
+        JSON_IN_FOREACH (need, json_object_get(service, "needs")) {
+            found |= is_own && !json_is_true(json_object_get(service, "isolated")) &&
+                     bytes_eq(json_in_text(need), ACCESS_NEED_NACOS);
+        }
+    }
+    json_decref(response);
+    return found;
+}
+
+static int report_missing_documents(const struct deploy_command *d, bool is_certain,
+                                    const char *text)
+{
+    const bool stops = is_certain && cli_deploy_has_edition(d) && !fleet_options(d->work)->force;
+    const int code = client_fail(&d->work->client, stops ? CLIENT_FAILED : CLIENT_OK, "%s%s",
+                                 stops ? "" : "warning: ", text);
+    return stops ? client_next(code, "import the documents, or add --force to deploy without them")
+                 : code;
+}
+
 /* Production's documents name its databases and hold its passwords, so they are never inherited.
  * A project's token cannot see them, and therefore gets only the warning. */
 static int check_documents(const struct deploy_command *d)
 {
     const struct fleet_cli_options *options = fleet_options(d->work);
     const struct manifest *m = &d->services->manifest;
-    const struct bytes base = manifest_base_project(m);
-    bool uses_nacos = false;
-    for (const struct deploy_service_definition *s = d->services; s < d->services + d->count; s++) {
-        for (uint32_t i = 0; s->is_chosen && i < s->manifest.needs.count; i++) {
-            uses_nacos |= bytes_eq(s->manifest.needs.at[i].name, ACCESS_NEED_NACOS);
-        }
-    }
-    if (!uses_nacos || options->check || has_documents(d, m->project)) {
+    char text[2 * ERR_NOTE_MAX];
+    if (!m->isolated || !needs_nacos(d) || options->check || has_documents(d, m->project)) {
         return CLIENT_OK;
     }
-    const bool stops = cli_deploy_has_edition(d) && !options->force && has_documents(d, base);
-    const int code = client_fail(
-        &d->work->client, stops ? CLIENT_FAILED : CLIENT_OK,
-        "%sthe environment %s has no Nacos documents, and does not inherit production's; to add "
-        "them, run flotilla import nacos FILE --env %s, with --from-env production in place of "
-        "FILE for a copy",
-        stops ? "" : "warning: ", options->env, options->env);
-    return stops ? client_next(code, "import the documents, or add --force to deploy without them")
-                 : code;
+    if (cli_is_derived_environment(options->env)) {
+        (void)snprintf(text, sizeof(text),
+                       "the environment %s has no Nacos documents, and does not inherit "
+                       "production's; to add them, run flotilla import nacos FILE --env %s, with "
+                       "--from-env production in place of FILE for a copy",
+                       options->env, options->env);
+        return report_missing_documents(d, has_documents(d, manifest_base_project(m)), text);
+    }
+    (void)snprintf(text, sizeof(text),
+                   "isolation takes the shared Nacos documents from %.*s, which has none of its "
+                   "own; to copy them, run flotilla import nacos --from-shared --project %.*s",
+                   BYTES_PRINT(m->project), BYTES_PRINT(m->project));
+    return has_documents(d, BYTES_LITERAL("")) && reads_shared_documents(d)
+               ? report_missing_documents(d, true, text)
+               : CLIENT_OK;
 }
 
 int cli_deploy_review_environment(const struct deploy_command *d)
 {
     if (!cli_is_derived_environment(fleet_options(d->work)->env)) {
-        return CLIENT_OK;
+        return check_documents(d);
     }
     CLIENT_TRY(d->block == NULL ? check_name_without_block(d) : CLIENT_OK);
     CLIENT_TRY(reject_clashes(d));

@@ -1,4 +1,5 @@
 /* Prints the warnings of `flotilla deploy`. No warning changes the exit code. */
+#include "access/access_needs.h"
 #include "bytes/buf_local.h"
 #include "fleet_cli/cli_deploy.h"
 #include "gateway_cli/gateway_cli.h"
@@ -6,6 +7,7 @@
 #include "level/level.h"
 #include "manifest/manifest_env.h"
 #include "manifest/manifest_password.h"
+#include "manifest/manifest_project.h"
 #include "registry/registry.h"
 #include "route/route.h"
 #include "secret_text/secret_text.h"
@@ -405,12 +407,15 @@ static void warn_of_unknown_needs(const struct deploy_command *d,
                               similar != NULL ? similar : "requests to it fail until it is",
                               similar != NULL ? "\"?" : "");
         }
+        char external[ACCESS_NEED_MAX + 1];
+        (void)snprintf(external, sizeof(external), "external:%s", name);
         if (known != NULL && s->manifest.isolated && strchr(name, ':') == NULL &&
+            !manifest_has_need(&s->manifest, bytes_of_str(external)) &&
             !json_is_true(json_object_get(known, name))) {
             (void)client_fail(&s->work.client, CLIENT_OK,
                               "warning: an isolated project cannot discover %s unless Flotilla "
-                              "deploys it; if it runs elsewhere, write external:%s in \"needs\"",
-                              name, name);
+                              "deploys it; if it runs elsewhere, write %s in \"needs\"",
+                              name, external);
         }
     }
     json_decref(known);

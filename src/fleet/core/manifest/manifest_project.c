@@ -32,6 +32,15 @@ static bool list_has(const struct shape_list *list, struct bytes name)
     return false;
 }
 
+bool manifest_has_need(const struct manifest *manifest, struct bytes entry)
+{
+    bool found = false;
+    for (uint32_t i = 0; i < manifest->needs.count && !found; i++) {
+        found = bytes_eq(manifest->needs.at[i].name, entry);
+    }
+    return found;
+}
+
 bool manifest_is_volume_external(const struct manifest *manifest, struct bytes name)
 {
     return list_has(&manifest->external_volumes, name);

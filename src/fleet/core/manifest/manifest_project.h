@@ -19,6 +19,8 @@ struct bytes manifest_project_label(struct bytes project, char dest[MANIFEST_NAM
 /* Returns `name` without the project's label and the hyphen after it. Returns all of `name` if it
  * does not begin with those, or if `project` is empty. */
 struct bytes manifest_strip_project(struct bytes project, struct bytes name);
+/* True if `needs` has exactly this entry. */
+bool manifest_has_need(const struct manifest *manifest, struct bytes entry);
 /* True if `external_volumes` lists the volume. */
 bool manifest_is_volume_external(const struct manifest *manifest, struct bytes name);
 /* Returns the name from which a volume's variable is made: without the project, unless the volume

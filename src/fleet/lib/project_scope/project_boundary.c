@@ -278,6 +278,33 @@ static enum err check_callers(const struct boundary *b)
     return ERR_OK;
 }
 
+/* An `external:` entry grants nothing once a deployed service has the name. */
+static enum err check_external_callers(const struct boundary *b)
+{
+    bool is_new = true;
+    PROJECT_CLAIMS_FOREACH (claim, &b->claims.own) {
+        is_new = is_new && !bytes_eq(claim->of->name, b->m->name);
+    }
+    PROJECT_CLAIMS_FOREACH (claim, &b->claims.outside) {
+        if (!is_new || claim->kind != PROJECT_CLAIM_EXTERNAL ||
+            !bytes_eq_nocase(claim->name, b->m->name) || !(claim->of->isolated || b->m->isolated)) {
+            continue;
+        }
+        const struct project_claim call = {PROJECT_CLAIM_SERVICE, b->m->name, claim->of, false};
+        const struct bytes project = claim->of->project;
+        if (!manifest_has_need(claim->of, b->m->name) ||
+            !project_claim_is_offered(&call, b->m, project)) {
+            return err_note_set(b->note, ERR_CONFLICT,
+                                "the service %.*s would lose external:%.*s: first add %.*s to its "
+                                "\"needs\", and add to this file: offer: \"service to %.*s\"",
+                                BYTES_PRINT(claim->of->name), BYTES_PRINT(claim->name),
+                                BYTES_PRINT(b->m->name),
+                                BYTES_PRINT(project.len > 0 ? project : BYTES_LITERAL("*")));
+        }
+    }
+    return ERR_OK;
+}
+
 static bool is_offered_by_project(const struct boundary *b, const struct project_claim *used)
 {
     PROJECT_CLAIMS_FOREACH (claim, &b->claims.own) {
@@ -341,6 +368,7 @@ static enum err check_claims(struct boundary *b, const struct buf *wanted)
     }
     TRY(check_withdrawn_needs(b));
     TRY(check_users_of_own_names(b));
+    TRY(check_external_callers(b));
     return check_callers(b);
 }
 

@@ -390,6 +390,20 @@ static int read_other_environment(struct nacos_import *self)
                        root);
 }
 
+static int read_source(struct nacos_import *self)
+{
+    const struct cli_work *work = self->work;
+    if (self->options->from_env != NULL) {
+        return read_other_environment(self);
+    }
+    if (!self->options->from_shared) {
+        return cli_nacos_read_path(work, work->words.at[0], &self->export);
+    }
+    return self->project.len > 0
+               ? cli_nacos_read_keys(work, BYTES_LITERAL(SHARED_CONFIG_DOCUMENTS), &self->export)
+               : cli_usage(work->call, "--from-shared needs --project");
+}
+
 static int run_import(struct nacos_import *self)
 {
     const struct cli_work *work = self->work;
@@ -400,8 +414,10 @@ static int run_import(struct nacos_import *self)
     if (!aborts && !self->overwrites && strcmp(policy, "skip") != 0) {
         return cli_usage(work->call, "--on-conflict must be abort, skip or overwrite");
     }
-    if ((work->words.at[0] == NULL) == (self->options->from_env == NULL)) {
-        return cli_usage(work->call, "expected either FILE or --from-env");
+    if ((work->words.at[0] != NULL) + (self->options->from_env != NULL) +
+            self->options->from_shared !=
+        1) {
+        return cli_usage(work->call, "expected one of FILE, --from-env and --from-shared");
     }
     CLIENT_TRY(select_project(self));
     if (bytes_find(self->tenant, '/') < self->tenant.len) {
@@ -410,13 +426,13 @@ static int run_import(struct nacos_import *self)
     if (nacos_document_folder(self->project, self->tenant, &self->folder, &note) != ERR_OK) {
         return cli_usage(work->call, "%s", note.text);
     }
-    CLIENT_TRY(self->options->from_env != NULL
-                   ? read_other_environment(self)
-                   : cli_nacos_read_path(work, work->words.at[0], &self->export));
+    CLIENT_TRY(read_source(self));
     CLIENT_TRY(prepare_items(self));
     cli_await_feature_level(&work->client);
     CLIENT_TRY(compare_with_cluster(self));
-    warn_of_other_readers(self);
+    if (!self->options->from_shared) { /* that copy is made before the project becomes isolated */
+        warn_of_other_readers(self);
+    }
     CLIENT_TRY(plan_import(self, aborts));
     if (!self->options->dry_run) {
         CLIENT_TRY(copy_and_verify(self));

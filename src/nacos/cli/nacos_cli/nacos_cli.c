@@ -6,9 +6,10 @@
 /* clang-format off */
 #define AT(field) offsetof(struct nacos_cli_options, field)
 static const struct flag FLAGS_IMPORT[] = {
-    {"namespace", FLAG_TEXT, "ID", "Namespace that the clients use: its ID, not its name (default public; for a dump or --from-env, all)", AT(tenant)},
+    {"namespace", FLAG_TEXT, "ID", "Namespace that the clients use: its ID, not its name (default public; for a dump or a copy, all)", AT(tenant)},
     {"group", FLAG_TEXT, "NAME", "Group of the files that are directly in the folder (default DEFAULT_GROUP)", AT(group)},
     {"from-env", FLAG_TEXT, "NAME", "Copy the documents of this environment of the project, in place of FILE", AT(from_env)},
+    {"from-shared", FLAG_SWITCH, NULL, "Copy the documents that services without isolation read, in place of FILE", AT(from_shared)},
     CLI_FLAG_PROJECT(nacos_cli_options, "Isolated project that reads the documents (default: that of ./flotilla.yaml, if it is isolated)"),
     {"on-conflict", FLAG_TEXT, "abort|skip|overwrite", "What to do if a document exists and differs (default abort)", AT(on_conflict)},
     {"dry-run", FLAG_SWITCH, NULL, "Only list what would be copied", AT(dry_run)},

@@ -18,6 +18,7 @@ struct nacos_cli_options {
     const char *project;
     const char *env;
     const char *on_conflict;
+    bool from_shared;
     bool dry_run;
 };
 

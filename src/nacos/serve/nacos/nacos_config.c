@@ -8,6 +8,7 @@
 #include "mem/mem.h"
 #include "nacos/nacos_config_priv.h"
 #include "text/utf8.h"
+#include "wanted_documents/wanted_documents.h"
 #include "web/web_write.h"
 #include "web_instances/web_instances.h"
 
@@ -27,8 +28,12 @@ enum err nacos_config_resolve(const struct nacos_call *call, struct nacos_wanted
                               struct err_note *note)
 {
     struct buf *key = &call->nacos->config->key;
+    const struct bytes project = nacos_config_project(call);
     buf_clear(key);
-    TRY(nacos_document_key(nacos_config_project(call), &wanted->name, key, note));
+    TRY(nacos_document_key(project, &wanted->name, key, note));
+    if (project.len > 0 && bytes_find(wanted->name.tenant, '/') == wanted->name.tenant.len) {
+        wanted_documents_add(buf_bytes(key));
+    }
     wanted->key = bytes_of(arena_dup(call->ask.http->arena, buf_bytes(key)), key->len);
     return wanted->key.data != NULL ? ERR_OK
                                     : err_note_set(note, ERR_FULL, "the request is too large");
