@@ -74,8 +74,8 @@ def other_names_and_groups_leave_the_deployed_listing() -> None:
     site.deploy("dubbo", {**SERVER, "project": "rpc", "needs": ["registry:nacos", "register:alias"]})
     site.deploy("marker", {**SERVER, "project": "rpc"})
     port, token = process_of("dubbo")
-    for name, more in (INTERFACE, {}), ("dubbo", {"groupName": "RPC"}), ("alias", {"namespaceId": "test"}):
-        check(nacos(token, "POST", "ns/instance", serviceName=name, ip="127.0.0.1", port=port, **more).status == 200, name)
+    for name, namespace in (INTERFACE, "public"), ("RPC@@dubbo", "public"), ("alias", "test"):
+        check(nacos(token, "POST", "ns/instance", serviceName=name, namespaceId=namespace, ip="127.0.0.1", port=port).status == 200, name)
     marker, token = process_of("marker")
     nacos(token, "POST", "ns/instance", serviceName="marker", ip="127.0.0.1", port=marker, namespaceId="test")
     wait_until("the later registration takes effect", lambda: listed("marker") == [])
@@ -130,7 +130,7 @@ def an_external_entry_grants_discovery_in_every_registry() -> None:
     check(nacos(token, "POST", "ns/instance", serviceName="seata", ip="127.0.0.1", port=3).status == 403, "the entry grants registering")
 
     check(listed("later", token) == [], "a name without instances")
-    later = {**SERVER, "project": "other", "needs": ["external:seata"]}
+    later: dict[str, Any] = {**SERVER, "project": "other", "needs": ["external:seata"]}
     offered = {**later, "offer": ["service to move"]}
     has(site.deploy("later", offered, code=1), "mover would lose external:later")
     check("cannot discover" not in site.deploy("mover", {**SERVER, "project": "move", "needs": ["registry:nacos", "external:later", "later"]}), "a warning")
