@@ -20,6 +20,7 @@ export const status = {
   'not in discovery lists, where it would get more than its share of calls': '未加入服务发现列表，以免承接超出灰度比例的调用',
   /* Waiting */
   'waiting for its sidecars': '正在等待 Sidecar',
+  'waiting before the first request to its page': '首次请求页面前正在等待',
   'the server was not started as root, or nftables is not installed': '服务器不是以 root 身份启动的，或者未安装 nftables',
   'the process does not run as its service\'s own user': '该进程没有以其服务专属的用户运行',
   'the node\'s address is not an IPv4 address': '该节点的地址不是 IPv4 地址',

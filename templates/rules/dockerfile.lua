@@ -2,6 +2,7 @@
 local data = require("data")
 local examples = require("examples")
 local image_frameworks = require("image_frameworks")
+local keys = require("keys")
 local modules = require("modules")
 local re = require("re")
 local reader = require("dockerfile_reader")
@@ -108,10 +109,14 @@ local function read_start(m)
   return table.concat(parts, "\n")
 end
 
--- The image's own command replaces that of the web process. Other commands of a Procfile run in the image.
+-- The image's own command replaces that of the web process, unless it is for development. Other commands of a Procfile
+-- run in the image.
 local function choose_commands(m)
   local needed_migration = m.release
-  m.command = m.process and not m.declared and modules.procfile_command(m, m.process) or nil
+  local is_for_development = re.has(m.image.command, keys.DEVELOPMENT_COMMAND)
+    and not data.get(m.declared and m.declared.service, "command")
+  m.command = m.process and not m.declared and modules.procfile_command(m, m.process)
+    or not m.process and is_for_development and modules.procfile_command(m, "web") or nil
   m.release = not m.process and modules.procfile_command(m, "release") or nil
   if m.process or m.release or re.has(read_start(m), MIGRATES) or m.project.has_migration_job then
     return

@@ -117,11 +117,11 @@ local function find_development_setting(m)
       return name .. "=" .. value
     end
   end
-  return m.django and re.match(m.settings, "^DEBUG *= *True") or re.match(m.image.command, keys.DEVELOPMENT_COMMAND)
+  return m.django and re.match(m.settings, "^DEBUG *= *True") or not m.command and re.match(m.image.command, keys.DEVELOPMENT_COMMAND)
 end
 
 keys.DEVELOPMENT_COMMAND = [[\b(?:runserver|nodemon|(?:start:|run |yarn |pnpm |next |fastapi |bin/)dev|flask run|artisan serve|]]
-  .. [[dotnet watch|cargo watch)\b|--reload\b]]
+  .. [[dotnet watch|cargo watch)\b|--reload\b|[./_-]dev\.sh\b]]
 
 -- Names what is left in the code of a server.
 function keys.warn_of_public_service(m)
@@ -138,7 +138,7 @@ function keys.warn_of_public_service(m)
     m:add_step("%s names a default login, with which anyone could sign in to %s: change it before others find the site",
       readme or "The code", m.name)
   end
-  if re.has((m.release or "") .. (m.command or ""), [[\b(?:db:)?seed\b]]) then
+  if re.has((m.release or "") .. " " .. (m.command or ""), [[\b(?:db:)?seed\b]]) then
     m:add_step("%s seeds its database: if that creates accounts, change their passwords before others find the site", m.name)
   end
   if setting then

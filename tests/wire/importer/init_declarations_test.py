@@ -370,11 +370,12 @@ def a_sqlite_file_in_the_home_directory_gets_a_volume() -> None:
 
 
 def the_example_that_the_dockerfile_copies_is_read() -> None:
-    project = Project({"Dockerfile": "FROM node\nRUN cp env-example-sql .env\n", "env-example-sql": "NODE_ENV=development\nAPP_PORT=3001\n",
+    project = Project({"Dockerfile": "FROM node\nRUN cp env-example-sql .env\nCMD ./start.dev.sh\n",
+                       "env-example-sql": "NODE_ENV=development\nAPP_PORT=3001\n",
                        "compose.yaml": "services: {api: {build: ., ports: ['${APP_PORT}:${APP_PORT}']}}",
                        "package.json": '{"main": "a.js"}', "a.js": "login(password === process.env.ADMIN_KEY)",
                        "Procfile": "web: node a.js\nrelease: npm run seed\n"})
-    equal(project.services["shop"]["port"], 3001)
+    equal((project.services["shop"]["port"], project.services["shop"]["run"]), (3001, "node a.js"))
     project.reports("NODE_ENV=development", "seeds its database", "flotilla secret set shop/admin-key")
 
 

@@ -77,6 +77,8 @@ def the_rewrite_removes_only_lines_that_mean_nothing() -> None:
         check(FILE.read_bytes() == newer.replace("\n", ending).encode(), FILE.read_text())
     run("modernize", has=("already",))
     check(resolve(newer) == resolve(run("deploy", "--check")), "the printed file has another meaning")
+    FILE.write_text("name: web\nrun: serve\nneeds: [registry:nacos]\n")
+    run("modernize", "--dry-run", has=("web: Nacos clients find it only where it registers itself",))
 
 
 def services_without_a_project_get_one() -> None:

@@ -108,6 +108,19 @@ static void report_new_default(const struct rewrite *r, const struct doc_edition
     json_decref(named);
 }
 
+static void report_nacos_listings(const struct doc_services *file, struct writer *report)
+{
+    for (size_t i = 0; i < file->count; i++) {
+        const struct manifest *m = &file->at[i].manifest;
+        for (size_t k = 0; k < m->needs.count; k++) {
+            if (bytes_eq_str(m->needs.at[k].name, "registry:nacos")) {
+                CLI_WRITE(report, "  %.*s: Nacos clients find it only where it registers itself.\n",
+                          BYTES_PRINT(m->name));
+            }
+        }
+    }
+}
+
 static void report_effects(const struct rewrite *r, struct writer *report)
 {
     const struct doc_services *file = &r->file.before;
@@ -120,6 +133,7 @@ static void report_effects(const struct rewrite *r, struct writer *report)
     for (const struct doc_edition_default *row = DOC_EDITION_DEFAULTS; row->key != NULL; row++) {
         report_new_default(r, row, report);
     }
+    report_nacos_listings(file, report);
     if (r->options.dry_run) {
         return;
     }
