@@ -79,7 +79,7 @@ export const summary = {
   '{0:text} has left data behind on {1:text}': '{0} 的数据遗留在 {1} 上',
   '{0:text} keeps a database outside every volume': '{0} 的数据库不在任何数据卷中',
   '{0:text} keeps files outside every volume': '{0} 的文件不在任何数据卷中',
-  'No service has ever connected to the database {0:text}': '从未有服务连接过数据库 {0}',
+  'No service has ever used the database {0:text}': '从未有服务使用过数据库 {0}',
   '{0:text} was killed for lack of memory': '{0} 因内存不足被终止',
   '{0:text} is down': '{0} 不可用',
   '{0:text} is short of instances': '{0} 实例不足',

@@ -255,6 +255,14 @@ leave_pasted_login() {
   kill -HUP $$
 }
 
+# The members connect to each other, so only a table shows that an application uses the database. The node lists the
+# problem database_unused while this file exists.
+touch /tmp/database_is_empty
+{
+  until psql -XAt -U app -d app -c 'SELECT 1 FROM pg_class WHERE oid >= 16384 LIMIT 1' 2>/dev/null | grep -q 1; do sleep 5; done
+  rm /tmp/database_is_empty
+} &
+
 configure postgres "$SUPERUSER_PASSWORD"
 if [ -z "$own" ]; then
   for other in $others; do

@@ -177,7 +177,13 @@ class Database:
         check(len({volume["node"] for volume in self.volumes().values()}) == 3, "two members share a node")
         self.place_client()
         self.shell("flotilla deploy")
+        if not self.is_pasted:
+            wait_until("the empty database is listed", self.is_listed_as_unused, LIMIT_S, 2)
         self.sql("CREATE TABLE numbers (number int PRIMARY KEY)")
+        wait_until("the database counts as used", lambda: not self.is_listed_as_unused(), LIMIT_S, 2)
+
+    def is_listed_as_unused(self) -> bool:
+        return "has ever used the database" in self.shell("flotilla status", None)
 
     def switch_to(self, member: str) -> None:
         self.shell(f"flotilla exec db-c -- patronictl failover --force --candidate {member}")

@@ -264,7 +264,7 @@
       "list their directory in \"disposable\" in the service file.")                               \
     X(PROBLEM_DATABASE_UNUSED, "database_unused", SERVICE, WARNING, 60,                            \
       IS_LOCAL | IS_OF_DEPLOYMENT,                                                                 \
-      "No service has ever connected to the database {subject}",                                   \
+      "No service has ever used the database {subject}",                                           \
       "The service {service} needs the database and is running, so it may keep its data "          \
       "elsewhere.",                                                                                \
       "Check that {service} reads the variables of the database, or remove the database.")         \

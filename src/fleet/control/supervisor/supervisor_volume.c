@@ -388,6 +388,7 @@ bool supervised_has_stray_data(const struct supervised_instance *it)
 
 struct unused_database {
     const struct supervised_instance *it;
+    struct bytes name; /* of the service to which clients connect */
     struct problem_list *found;
     struct bytes user; /* the service whose dependencies are being visited */
     bool is_listed;
@@ -396,7 +397,7 @@ struct unused_database {
 static void list_if_dependency(void *context, struct bytes dependency)
 {
     struct unused_database *unused = context;
-    if (!unused->is_listed && bytes_eq_str(dependency, unused->it->key.name)) {
+    if (!unused->is_listed && bytes_eq(dependency, unused->name)) {
         unused->is_listed = true;
         problem_add(unused->found,
                     &(struct problem){.code = PROBLEM_DATABASE_UNUSED,
@@ -408,7 +409,10 @@ static void list_if_dependency(void *context, struct bytes dependency)
 static enum err list_if_user_runs(void *context, const struct fleet_row *row)
 {
     struct unused_database *unused = context;
-    if (row->report.state == FLEET_READY && !unused->is_listed) {
+    const bool is_member = unused->it->manifest.place.replica_group.len > 0 &&
+                           row->name.len == unused->name.len + strlen("-a") &&
+                           bytes_has_prefix(row->name, unused->name);
+    if (row->report.state == FLEET_READY && !unused->is_listed && !is_member) {
         unused->user = row->name;
         problem_graph_visit_dependencies(
             problem_monitor_graph(unused->it->supervisor->controller.node), row->name,
@@ -450,8 +454,10 @@ static enum err list_database_problems(struct problem_source *source, struct pro
             list_first_path(it, PROBLEM_FILES_OUTSIDE_VOLUME, status->stray_files, found);
         }
         if (status->is_unused && it->state == FLEET_READY) {
+            const struct bytes group = it->manifest.place.replica_group;
+            const struct bytes name = group.len > 0 ? group : bytes_of_str(it->key.name);
             TRY(node_peek(s->controller.edge, 0, list_unused_database,
-                          &(struct unused_database){.it = it, .found = found}));
+                          &(struct unused_database){.it = it, .name = name, .found = found}));
         }
     }
     return ERR_OK;
@@ -575,7 +581,10 @@ static enum err add_volumes_to_spec(const struct supervised_instance *it,
         spec->service = bytes_of_str(texts->account);
     }
     const bool is_alone = it->memo.role == FLEET_SERVER && manifest_is_sole_writer(m);
-    spec->watches_clients = it->memo.role == FLEET_SERVER && manifest_is_single_database(m);
+    const bool is_first_member = manifest_member_version(m).len > 0 && !m->backup.skip &&
+                                 !m->backup.scratch && m->backup.staged.count == 0;
+    spec->watches_clients =
+        it->memo.role == FLEET_SERVER && (manifest_is_single_database(m) || is_first_member);
     spec->volume_writer = bytes_of_str(is_alone ? it->key.name : "");
     return supervisor_choose_volume_location(it->supervisor, &spec->volumes_in_data, note);
 }

@@ -349,6 +349,19 @@ static void visit_open_files(struct instance_runner *runner)
     buf_done(&pids);
 }
 
+/* The members of a database with `ha` are each other's clients, so their recipe has the say. */
+static bool has_been_used(pid_t monitor)
+{
+    if (!container_has_had_client(monitor)) {
+        return false;
+    }
+    int root = container_open_root(monitor);
+    const bool is_used =
+        root >= 0 && faccessat(root, "tmp/database_is_empty", F_OK, AT_SYMLINK_NOFOLLOW) != 0;
+    wire_close_fd(&root);
+    return is_used;
+}
+
 static void finish_scan(struct instance_runner *runner)
 {
     const struct instance_context *context = &runner->context;
@@ -363,7 +376,7 @@ static void finish_scan(struct instance_runner *runner)
     volume_stray_finish(&watch->scan, &watch->databases, &watch->files);
     runner->is_unreported |= !bytes_eq(buf_bytes(&databases), buf_bytes(&watch->databases)) ||
                              !bytes_eq(buf_bytes(&files), buf_bytes(&watch->files));
-    if (runner->status.is_unused && container_has_had_client(runner->main.pid)) {
+    if (runner->status.is_unused && has_been_used(runner->main.pid)) {
         volume_mark_used(context->volumes);
         runner->status.is_unused = false;
         runner->is_unreported = true;

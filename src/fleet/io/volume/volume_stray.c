@@ -13,7 +13,7 @@
 #define CACHE_DIRECTORIES "@(.cache|.pki|.mypy_cache|puppeteer_dev_*|playwright_*|*.org.chromium.*)"
 
 /* Celery's scheduler only notes when its tasks have run, in SQLite from Python 3.13. */
-#define CELERY_SCHEDULE "@(*celerybeat-schedule|" ROLLOUT_STRAY_STATE "/schedule)*"
+#define CELERY_SCHEDULE "@(*celerybeat-schedule|" ROLLOUT_STRAY_STATE "/schedule)?(.db|-wal|-shm)"
 
 /* clang-format off */
 /* Directories whose ordinary files nobody keeps. A pattern with a slash matches the whole path. */
