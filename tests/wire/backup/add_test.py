@@ -87,6 +87,14 @@ def a_later_service_gets_the_variables_and_its_own_values_win() -> None:
     check((worker["env"]["DATABASE_URL"], worker["env"]["SPRING_DATASOURCE_USERNAME"], worker["after"]) == (URL, "own", ["db"]), worker)
 
 
+def a_provided_variable_can_get_another_name() -> None:
+    project = Project("project: shop\nservices:\n  web: {run: x, needs: db, env: &env {SHOP_DSN: '${DATABASE_URL}'}}\n"
+                      "  other: {run: x, env: *env}\n  db: {database: 'postgres:17'}\n")
+    services = project.services()
+    check(services["web"]["env"]["SHOP_DSN"] == services["web"]["env"]["DATABASE_URL"], services["web"])
+    check(services["other"]["env"] == {"SHOP_DSN": "${DATABASE_URL}"}, services["other"])
+
+
 def without_a_project_the_names_begin_with_the_service() -> None:
     project = Project("name: web\nrun: x\n")
     project.run("add", "mariadb")
@@ -135,4 +143,4 @@ if __name__ == "__main__":
         a_file_with_one_service_keeps_its_comments_and_its_environments, needs_is_extended_in_every_style,
         a_later_service_gets_the_variables_and_its_own_values_win, without_a_project_the_names_begin_with_the_service,
         a_django_project_gets_a_driver_and_settings_once, copied_django_settings_are_extended_once,
-        a_rejected_command_leaves_the_file_unchanged]))
+        a_provided_variable_can_get_another_name, a_rejected_command_leaves_the_file_unchanged]))

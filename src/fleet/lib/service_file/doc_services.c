@@ -139,6 +139,20 @@ bool doc_service_needs(const struct doc *service, struct bytes name)
     return false;
 }
 
+/* Gives the value of `provided` to each variable whose whole value is ${NAME} with its name. */
+static void resolve_references(struct doc *env, const struct doc *provided)
+{
+    const struct bytes name = provided->name->text;
+    for (struct doc *at = env->first; at != NULL && provided->kind == DOC_TEXT; at = at->next) {
+        if (at->kind == DOC_TEXT && at->text.len == name.len + strlen("${}") &&
+            bytes_has_prefix(at->text, BYTES_LITERAL("${")) &&
+            bytes_has_prefix(bytes_from(at->text, 2), name) &&
+            at->text.data[at->text.len - 1] == '}') {
+            at->text = provided->text;
+        }
+    }
+}
+
 /* Adds the variables that the service does not set itself to its `env`. */
 static enum err add_provided_variables(struct doc *service, const struct doc *provides,
                                        struct arena *arena, struct err_note *note)
@@ -158,6 +172,7 @@ static enum err add_provided_variables(struct doc *service, const struct doc *pr
         if (copy == NULL) {
             return err_note_set(note, ERR_TOO_LARGE, "the file is too large");
         }
+        resolve_references(env, at);
         *copy = *at;
         copy->next = env->first;
         env->first = copy;
