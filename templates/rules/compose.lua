@@ -20,6 +20,7 @@ local BUILT_IN = "traefik|certbot|watchtower|nginx-proxy|acme-companion"
 local SERVERS = "postgres(?:ql)?|postgis|mysql|mariadb|redis|valkey|mongo(?:db)?|memcached|rabbitmq|kafka|minio|keycloak|"
   .. "elasticsearch|opensearch|grafana|prometheus"
 local PROXIES = "nginx|nginx-unprivileged|openresty|caddy|httpd|haproxy|envoy|kong|oauth2-proxy|varnish"
+local HOST_DATA = [[^(?:~|/opt|/srv|/data|/mnt|/home|/var/lib|/path)(?:/[\w-]+)*/?$]]
 local SERVER_OF = { DATABASE_URL = "db", REDIS_URL = "redis" }
 
 local function image_name(service)
@@ -165,13 +166,18 @@ local function add_modules(project, model, published)
   return modules
 end
 
+-- True for a service that runs a server's image, also if a Dockerfile has only added its configuration.
+local function is_foreign(m)
+  return m.kind == "image" or re.has(m:read(m.dockerfile), "^FROM +(?:[^ ]*/)?(?:" .. SERVERS .. ")(?:[:@ ]|$)")
+end
+
 -- True if the value is the password of a server that keeps its image, or an address of another service of the file.
 local function is_for_own_server(modules, value)
   for name, m in pairs(modules) do
     if re.has(value, "[@=]" .. re.quote(name) .. "(?:[:/; ]|$)") then
       return true
     end
-    for variable, own in data.entries(m.kind == "image" and m.declared.variables) do
+    for variable, own in data.entries(is_foreign(m) and m.declared.variables) do
       if own == value and keys.is_confidential(variable) then
         return true
       end
@@ -231,6 +237,11 @@ local function adapt_mounts(m, top)
     elseif re.has(path, [[\.(?:json|php|ya?ml|toml|conf|ini|xml|properties|py|js)$]]) and not top:list(path)[1] then
       m:add_step('%s mounts %s, which the repository does not have: create it, and add "dir: ." and '
         .. '"container.mounts: [%s:%s]"', m.name, path, path, data.text(mount, "target") or "")
+    elseif not dir and data.text(mount, "type") == "bind" and not mount.read_only and m.kind ~= "image"
+      and re.has(data.text(mount, "source"), HOST_DATA) then
+      m.project.notes:add(("The directory %s of the host becomes a volume, which starts empty."):format(mount.source))
+      mount.type, mount.source = "volume", nil
+      kept[#kept + 1] = mount
     else
       kept[#kept + 1] = mount
       local is_code = re.has(dir, "(?:^|/)(?:web|www|html|templates|views|static|assets|themes?)/$")

@@ -71,7 +71,8 @@ local function choose_program(m)
     return declared.program
   elseif configured and (#possible > 0 or m:find("prisma/schema.prisma")) then
     return configured
-  elseif m.go and #possible > 0 and re.has(m.libraries, "sqlite") and not re.has(m.source, [[DATABASE_URL|DB_HOST|_DSN\b]]) then
+  elseif m.go and #possible > 0 and (re.has(m.libraries, "sqlite") or m.examples[1] and #m.examples[1].volumes > 0)
+    and not re.has(m.source, [[DATABASE_URL|DB_HOST|_DSN\b]]) then
     m:add_step("%s also has a driver for %s: if you configure it to use that, add it with flotilla add", m.name, possible[1])
     return nil
   elseif possible:has("postgres") and #possible > 1 then
@@ -118,6 +119,7 @@ local function connect_go(m)
   if m.database == "postgres" then
     provide_url(not re.has(m.source, '"(?:DATABASE|DB)_URL"')
       and (re.match(m.source, '"((?:DB|DATABASE|POSTGRES|PG)_(?:URL|URI|DSN|SOURCE|CONN[A-Z_]*))"')
+        or re.match(m.source, '"(' .. text.variable(m.project.id) .. '_(?:DSN|(?:DB|DATABASE)_(?:URL|DSN)))"')
         or re.match(m.source, [["([A-Z][A-Z\d_]*)", *"postgres(?:ql)?://]])))
     -- Libraries for configuration put the application's prefix before the name of each variable.
     local prefix = re.match(m.source, [[(?:PrefixLookuper|SetEnvPrefix|envconfig\.Process)\("([A-Za-z][A-Za-z\d]*)_?"]])
@@ -125,7 +127,10 @@ local function connect_go(m)
     provide_url(name and prefix:upper() .. "_" .. name)
   end
   local switch = re.match(m.source, '"((?:RUN|AUTO)_MIGRAT(?:E|IONS?)|MIGRATE_ON_START(?:UP)?)[",]')
-  if switch then
+  local flag = not switch and not m.release and re.match(m.source, [[\.Bool(?:Var)?P?\((?:&[A-Za-z.]+, *)?"(migrate)"]])
+  if flag then
+    m:add_step('%s has the flag --%s: if the program exits after that migration, set "release" to its command with the flag', m.name, flag)
+  elseif switch then
     m:provide(switch, "true")
     m:why("It reads %s, which is set so that it creates its tables.", switch)
   end

@@ -13,6 +13,7 @@ local dockerfile = {}
 
 local COPIES = [[^(?:COPY|ADD)(?: +--(?:chown|chmod|link)[^ ]*)* +(?:\./)?]]
 local COMMAND = "^(?:CMD|ENTRYPOINT).*"
+local PORT_IN_COMMAND = [[(?:port[ =]+|0\.0\.0\.0:| :|http\.server +)(\d{2,5})]]
 local MIGRATES = [[migrat|db:prepare|(?:db|alembic) upgrade|prestart\.sh]]
 
 -- A Dockerfile at the top builds the whole repository, unless a build or a workspace has several services.
@@ -87,8 +88,8 @@ local function find_port(m)
   local command = image.entrypoint .. " " .. image.command
   local is_web_server = re.has(image.base, [[^(?:.*/)?(?:nginx|httpd|caddy)\b]]) and not re.has(command, [[\d{2}]])
   local listener = m:find("{,src/}*.{js,mjs,ts}", [[\.listen\(]])
-  return image.ports[1] or m.examples[1] and m.examples[1].port or is_web_server or image.all_ports[1] or image.has_unknown_port
-    or re.match(command, [[(?:port[ =]+|0\.0\.0\.0:| :|http\.server +)(\d{2,5})]])
+  return image.ports[1] or is_web_server or m.examples[1] and m.examples[1].port or image.all_ports[1] or image.has_unknown_port
+    or re.match(command, PORT_IN_COMMAND)
     or re.has(command, "uvicorn|fastapi") and "8000"
     or re.match(image.env.ASPNETCORE_URLS, [[:(\d+)]]) or m.framework == "Rails" and "3000"
     or listener and (re.match(m:read(listener), [[(?:\.listen\(|(?:port|PORT) *= *)(\d{2,5})]]) or true)
@@ -109,14 +110,26 @@ local function read_start(m)
   return table.concat(parts, "\n")
 end
 
--- The image's own command replaces that of the web process, unless it is for development. Other commands of a Procfile
--- run in the image.
-local function choose_commands(m)
+-- Returns the Procfile's web command if it replaces a command for development. An entry point other than a script
+-- would take it for its arguments.
+local function replace_development_command(m)
+  local image, web = m.image, not m.process and modules.procfile_command(m, "web")
+  if not web or not re.has(image.command, keys.DEVELOPMENT_COMMAND) or data.get(m.declared and m.declared.service, "command")
+    or not re.has(image.entrypoint .. ".", [[^\.$|entrypoint|\.sh\b]]) then
+    return nil
+  end
+  local port = re.match(web, PORT_IN_COMMAND)
+  image.command, image.ports = web, port and Set.new(port) or image.ports
+  if port and m.declared then
+    m.declared.keys.port = port
+  end
+  return web
+end
+
+-- The image's own command replaces that of the web process. Other commands of a Procfile run in the image.
+local function choose_commands(m, web_command)
   local needed_migration = m.release
-  local is_for_development = re.has(m.image.command, keys.DEVELOPMENT_COMMAND)
-    and not data.get(m.declared and m.declared.service, "command")
-  m.command = m.process and not m.declared and modules.procfile_command(m, m.process)
-    or not m.process and is_for_development and modules.procfile_command(m, "web") or nil
+  m.command = m.process and not m.declared and modules.procfile_command(m, m.process) or web_command
   m.release = not m.process and modules.procfile_command(m, "release") or nil
   if m.process or m.release or re.has(read_start(m), MIGRATES) or m.project.has_migration_job then
     return
@@ -162,7 +175,7 @@ end
 
 local function describe(m)
   m.image = reader.read(m, m.dockerfile, m.declared and data.text(m.declared.service, "build", "target"))
-  m.examples = not m.process and examples.read(m) or {}
+  m.examples = examples.read(m)
   m.source = m.language and m.source or m:read_all("**/*.{php,rb}")
   forget_process(m)
   describe_build(m, m.image.text)
@@ -170,6 +183,7 @@ local function describe(m)
   if m.image.has_probe and not m.process and data.get(m.declared and m.declared.keys, "health", "ready") then
     m.declared.keys.health.ready = nil
   end
+  local web_command = replace_development_command(m)
   local port = m.declared and m.declared.keys.port or find_port(m)
   m.port = type(port) == "string" and port or nil
   if not port and not m.is_top and not m.kind and not m.declared
@@ -179,7 +193,7 @@ local function describe(m)
   end
   m.description, m.kind = "a Dockerfile", "dockerfile"
   configure_framework(m)
-  choose_commands(m)
+  choose_commands(m, web_command)
   local database = not m.is_top and not m.declared
     and re.match(m.image.base, "^(?:.*/)?(postgres|postgis|mysql|mariadb|mongo|redis)(?:[:@]|$)")
   if database then

@@ -45,6 +45,7 @@ local function begin_stage(base, parent, arguments)
     workdir = parent and parent.workdir or re.has(base, "^(?:.*/)?php:.*(?:apache|fpm)") and "/var/www/html" or nil,
     has_probe = parent and parent.has_probe, source_dir = parent and parent.source_dir,
     command = parent and parent.command or "", entrypoint = parent and parent.entrypoint or "",
+    copy_targets = Set.new():extend(parent and parent.copy_targets or {}),
     ports = Set.new():extend(parent and parent.ports or {}), volumes = Set.new():extend(parent and parent.volumes or {}) }
   for name, value in pairs(arguments.variables) do
     stage.variables[name] = value
@@ -77,8 +78,10 @@ local function apply(stage, name, arguments)
     assign(stage, name, words)
   elseif name == "WORKDIR" and words[1] then
     stage.workdir = resolve(stage, words[1])
-  elseif (name == "COPY" or name == "ADD") and re.has(words[#words - 1], [[^\./?$]]) and not arguments:find("--from", 1, true) then
-    stage.source_dir = resolve(stage, words[#words])
+  elseif (name == "COPY" or name == "ADD") and words[2] then
+    local target = resolve(stage, words[#words])
+    stage.copy_targets:add(target .. "/")
+    stage.source_dir = re.has(words[#words - 1], [[^\./?$]]) and not arguments:find("--from", 1, true) and target or stage.source_dir
   elseif name == "VOLUME" then
     stage.volumes:extend(words)
   elseif name == "EXPOSE" then

@@ -2,6 +2,7 @@
 -- Many Dockerfiles have no VOLUME, so only these examples say where the data is.
 local data = require("data")
 local host = require("host")
+local keys = require("keys")
 local re = require("re")
 local Set = require("set")
 local shell = require("shell")
@@ -12,28 +13,37 @@ local examples = {}
 local DOCUMENTS = "{README.md,readme.md,README.rst,README,INSTALL.md,DOCKER.md,"
   .. "{docs,doc,docker,Docker}/{,*/}{README,[iI]nstall*,[dD]ocker*}.md}"
 local COMPOSE_FILES = "{,docker/,Docker/,docker/*/,Docker/*/,deploy/}{compose,docker-compose}*.{yaml,yml}{,.example}"
-local NOT_DATA = [[^/(?:etc|dev|proc|sys|run|var/run|var/log|go/pkg)\b|/[^/]*\w\.\w+$|]]
-  .. "/(?:src|public|static|collectstatic|templates|certs?|ssl|tls|secrets|node_modules|vendor|bundle|packages)$"
+local NOT_DATA = [[^/(?:etc|dev|proc|sys|run|var/run|var/log|go/pkg)\b|/[^/]*\w\.\w+$|/\.?(?:src|public|static|collectstatic|]]
+  .. "templates|html|dist|build|out|target|next|nuxt|venv|certs?|ssl|tls|secrets|node_modules|vendor|bundle|packages)$"
+local SERVERS = "^(?:postgres(?:ql)?|mysql|mariadb|redis|mongo(?:db)?|nginx|node|python|golang|minio|grafana|prometheus)$"
+local WITHOUT_VALUE = "^-[ditP]+$|^--(?:rm|detach|init|interactive|tty|privileged|read-only|publish-all)$|^--[a-z-]+="
 
 local function compact(name)
   return (text.name(name):gsub("%-", ""))
 end
 
--- True for a word such as "ghcr.io/owner/shop:latest" in the project "shop".
-local function is_own_image(m, word)
-  local name, own = compact((word or ""):match("([^/]*)$"):match("^[^:@]*")), compact(m.folder)
-  return re.has(word, "^[a-z0-9]") and (name == own or #name > 3 and own:find(name, 1, true) ~= nil)
+-- True for an image such as "ghcr.io/owner/shop:latest" in the project "shop".
+local function is_own_image(m, image)
+  local name, own = compact((image or ""):match("([^/]*)$"):match("^[^:@]*")), compact(m.folder)
+  return image ~= nil and (name == own or #name > 3 and own:find(name, 1, true) ~= nil and not re.has(name, SERVERS))
 end
 
--- A mount of the project's own code is meant for development.
-local function add_mount(m, example, mount)
+-- An example that mounts the project's own code is meant for development.
+local function add_volume(m, example, mount)
   local source, target, options = re.match(shell.expand(mount, function() return "" end), "^([^:]*):(/[^:]*):?(.*)")
   local dir = re.match(mount, [[^["']?(?:\.|\$\{?PWD}?|\$\(pwd\))((?:/[\w.-]+)*)/?["']?:]])
   local is_code = dir and m:find("." .. dir .. "/**/*.{go,py,js,ts,php,rb,html}")
+  example.is_for_development = example.is_for_development or is_code and re.has(dir .. "/", "^(?:/src|/app)?/$")
   target = source and target:gsub("/+$", "")
   if target and not is_code and not re.has(options, [[\bro\b]]) and not re.has(target, NOT_DATA) then
     example.volumes:add(target)
   end
+end
+
+local function add_mount(m, example, fields)
+  local target = re.match(fields, "(?:^|,)(?:target|dst|destination)=([^,]*)")
+  add_volume(m, example, ("%s:%s%s"):format(re.match(fields, "(?:^|,)(?:source|src)=([^,]*)") or "", target or "",
+    re.has(fields, "(?:^|,)(?:ro|read_?only)(?:=true)?(?:,|$)") and ":ro" or ""))
 end
 
 local function add_variable(_, example, assignment)
@@ -44,40 +54,52 @@ local function add_variable(_, example, assignment)
 end
 
 local function add_port(_, example, ports)
-  example.port = example.port or re.match(ports, [[:(\d{2,5})(?:/tcp)?$]])
+  local port = re.match(ports, [[:([1-9]\d{1,4})(?:/tcp)?$]])
+  example.port = example.port or port and tonumber(port) < 65536 and port or nil
 end
 
 local function new_example()
   return { volumes = Set.new(), variables = data.new_map() }
 end
 
-local OPTIONS = { v = add_mount, volume = add_mount, e = add_variable, env = add_variable, p = add_port, publish = add_port }
+local OPTIONS = { v = add_volume, volume = add_volume, mount = add_mount, e = add_variable, env = add_variable, p = add_port,
+  publish = add_port }
 
+-- The image is the first word after the options.
 local function read_command(m, command)
-  local example, words, is_own = new_example(), shell.split(command), false
-  for i, word in ipairs(words) do
-    local short, long, value = re.match(word, "^-[dit]*([vep])$|^--(volume|env|publish)(?:=(.*))?$")
+  local example, words, at = new_example(), shell.split((command:gsub("%$%(id [^)]*%)", "0"))), 1
+  while re.has(words[at], "^-") do
+    local short, long, value = re.match(words[at], "^-[dit]*([vep])$|^--(volume|mount|env|publish)(?:=(.*))?$")
     if short then
-      OPTIONS[short .. long](m, example, value ~= "" and value or words[i + 1] or "")
+      OPTIONS[short .. long](m, example, value ~= "" and value or words[at + 1] or "")
     end
-    is_own = is_own or is_own_image(m, word) and words[i - 1] ~= "--name"
+    at = at + (re.has(words[at], WITHOUT_VALUE) and 1 or 2)
   end
-  return is_own and example or nil
+  return is_own_image(m, words[at]) and not example.is_for_development and example or nil
+end
+
+local function read_service(m, service)
+  local example = new_example()
+  for _, mount in ipairs(data.list(service, "volumes")) do
+    if data.is_map(mount) then
+      add_mount(m, example, (data.flatten(mount):gsub("\n", ",")))
+    else
+      add_volume(m, example, data.text(mount) or "")
+    end
+  end
+  for assignment in data.flatten(service, "environment"):gmatch("[^\n]+") do
+    add_variable(m, example, (assignment:gsub("^=", "")))
+  end
+  add_port(m, example, data.texts(service, "ports")[1])
+  local command = table.concat(data.texts(service, "command"), " ")
+  return not example.is_for_development and not re.has(command, keys.DEVELOPMENT_COMMAND) and example or nil
 end
 
 -- A fragment that is not valid YAML is no fault of the project, and has no services.
 local function read_compose(m, source, found)
   for _, service in data.entries((host.parse_yaml(source)), "services") do
     if is_own_image(m, data.text(service, "image")) or (data.text(service, "build") or data.text(service, "build", "context")) == "." then
-      local example = new_example()
-      for _, mount in ipairs(data.texts(service, "volumes")) do
-        add_mount(m, example, mount)
-      end
-      for assignment in data.flatten(service, "environment"):gmatch("[^\n]+") do
-        add_variable(m, example, (assignment:gsub("^=", "")))
-      end
-      add_port(m, example, data.texts(service, "ports")[1])
-      found[#found + 1] = example
+      found[#found + 1] = read_service(m, service)
     end
   end
 end
@@ -94,7 +116,7 @@ function examples.read(m)
     read_compose(m, re.has(block, "^services:") and block or "", found)
   end
   for _, path in ipairs(m.declared and {} or m:list(COMPOSE_FILES)) do
-    read_compose(m, not re.has(path, "test|ci[.]") and m:read(path) or "", found)
+    read_compose(m, not re.has(path, "test|dev|local|ci[.]") and m:read(path) or "", found)
   end
   return found
 end

@@ -28,7 +28,8 @@ end
 -- password that is in the repository. A short prefix such as PS_ abbreviates the project's name.
 function keys.is_login_password(m, name)
   local prefix = ("(?:%s_|%s[A-Z]{1,2}_|APP_)?"):format(text.variable(m.project.id), m.project.id:sub(1, 1):upper())
-  return re.has(name, "^" .. prefix .. "(?:ADMIN_(?:KEY|PASS|PASSWORD|TOKEN)|SHARED_SECRET|PIN)$")
+  return re.has(name, "^" .. prefix .. "(?:ADMIN_(?:KEY|PASS|PASSWORD)|SHARED_SECRET)$")
+    or name == text.variable(m.project.id) .. "_PIN"
 end
 
 function keys.is_confidential(name, value)
@@ -81,9 +82,14 @@ function keys.replace_own_keys(m)
     .. [[(?:[gG]et|Lookup|\b)[eE]nv\(["']|env::var\("|mapstructure:"|env:")([A-Z][A-Z\d_]*)\b]]) do
     candidates:add(name)
   end
+  for name in re.each(m.image and m.image.text, [[^ENV +([A-Z][A-Z\d_]*)]]) do
+    candidates:add(name)
+  end
   candidates:extend(m.named):extend(m.required):extend(data.keys(m.example)):extend(m.mentioned)
   for _, name in ipairs(candidates:extend(data.keys(m.examples[1] and m.examples[1].variables))) do
-    names:add(keys.is_own_key(m, name) and not m.provided:has(name) and name or nil)
+    -- Without a value by default, such a key turns on a check of tokens that another system issues.
+    local is_switch = name:find("^AUTH_") and not m.required:has(name) and re.has(m.source, name .. [=[["'], *(?:""|'')\)]=])
+    names:add(keys.is_own_key(m, name) and not is_switch and not m.provided:has(name) and name or nil)
     m.required:add(m.kind ~= "image" and keys.is_login_password(m, name) and name or nil)
   end
   if m.spring then
@@ -117,7 +123,7 @@ local function find_development_setting(m)
       return name .. "=" .. value
     end
   end
-  return m.django and re.match(m.settings, "^DEBUG *= *True") or not m.command and re.match(m.image.command, keys.DEVELOPMENT_COMMAND)
+  return m.django and re.match(m.settings, "^DEBUG *= *True") or re.match(m.image.command, keys.DEVELOPMENT_COMMAND)
 end
 
 keys.DEVELOPMENT_COMMAND = [[\b(?:runserver|nodemon|(?:start:|run |yarn |pnpm |next |fastapi |bin/)dev|flask run|artisan serve|]]
@@ -140,6 +146,12 @@ function keys.warn_of_public_service(m)
   end
   if re.has((m.release or "") .. " " .. (m.command or ""), [[\b(?:db:)?seed\b]]) then
     m:add_step("%s seeds its database: if that creates accounts, change their passwords before others find the site", m.name)
+  end
+  for instruction, name in re.each(m.image and m.image.text, [[^(ARG|ENV) +([A-Z][A-Z\d_]*)[= ]["']?[^$"' ]+]]) do
+    if keys.is_confidential(name, m.image.variables[name]) and not m.env[name] and not re.has(name, "GPG|PGP|DUMMY") then
+      m:add_step('%s sets %s to a value that anyone with the repository knows: give it another under "%s"', m.dockerfile, name,
+        instruction == "ARG" and "build.args" or "env")
+    end
   end
   if setting then
     m:add_step('%s would be public with the development setting "%s": change that before you deploy', m.name, setting)

@@ -259,6 +259,13 @@ local function describe_without_django(m)
   if re.has(m.python.framework, "Flask") and re.has(m.source, [[\binstance_path\b|\bSQLAlchemy\(]]) then
     m.writable:add("instance")
   end
+  local settings = re.has(m.source, "instance_relative_config *= *True") and re.match(m.source, [=[from_pyfile\(["']([\w.-]+)["']\)]=])
+  if settings then
+    m.include:add(m.below .. "instance/" .. settings)
+    if not m:find("instance/" .. settings) then
+      m:add_step("Create instance/%s, from which the application reads its settings", settings)
+    end
+  end
   local opens_sqlite = [[sqlite[a-z+]*:///[^:"']|sqlite3?\.connect\(|SqliteDatabase\(|sqlite://[a-z]|sqlite:///["'] *\+]]
   if re.has(m.source, opens_sqlite) and not re.has(m.source, [=[["']DATABASE_UR[LI]["']]=]) and not depends_on(m, DRIVERS) then
     m.needs_volume, m.python.temporary_file = true, re.match(m.source, [=[sqlite[a-z+]*:///(/(?:var/)?tmp/[\w./-]+)["']]=])

@@ -235,6 +235,7 @@ local PROJECT_FIELDS = {
   names = Set.new, -- of the services
   servers = data.new_map, -- the keys of the services that have none of the project's code
   missing = Set.new, -- the names of the modules that cannot be deployed
+  volume_owners = new_table, -- by the name of each volume (storage.lua)
   users = new_table, -- the services that need each database program
 
   -- The Compose file

@@ -1,15 +1,12 @@
--- Data in any language: SQLite files, and directories that need a volume.
+-- Gives a volume to the data of a service in any language, or else a step to its user.
 local data = require("data")
+local data_paths = require("data_paths")
 local re = require("re")
 local Set = require("set")
 local text = require("text")
 
 local storage = {}
 
-local SQLITE_END = [[\.(?:db3?|sqlite3?)]]
-local SQLITE_PATH = [[((?:\.\.?/)*(?:[\w-]+/)*\w[\w.-]*]] .. SQLITE_END .. [[)(?:["'`?]|$)]]
-
-local UPLOADS = "uploads?|attachments|files"
 local USES_HOME = [[os\.User(?:Home|Config)Dir\(|\bgap\.User\b|xdg\.Data|\bhomedir\(\)|Path\.home\(|]]
   .. [[expanduser\(["']~|user_data_(?:dir|path)|"user\.home"]]
 
@@ -22,43 +19,26 @@ local function uses_sqlite(m)
     or m:find("prisma/schema.prisma", 'provider *= *"sqlite') ~= nil
 end
 
--- Returns the code with each path that starts at the file's own directory in the form: __dirname "a/b.db"
-local function read_with_joined_paths(m, path)
-  local code = re.has(path, [[\.(?:ya?ml|properties)$]]) and m:read_settings(path) or m:read(path)
-  code = re.replace(code, [[^[ \t]*(?://|#|\*|import |from ).*|.*require\(["'][./A-Za-z_]*\.db["'].*]], "")
-  code = re.replace(code, [[(?:__dirname|__file__\)+(?:\.resolve\(\))?(?:\.parent)?|[bB](?:ase|ASE)_?(?:dir|DIR))[}]?]]
-    .. [[(?:, *| *[+/] *)?["']?/?]], '__dirname "')
-  for _ = 1, 3 do
-    code = re.replace(code, [=[(__dirname "[^"']*)["'] *[,/] *["']]=], "%1/")
-  end
-  return code
-end
-
--- A path may start at the working directory or at its source file. "./" separates the part that the code names.
-local function add_sqlite_paths(m, file, paths)
-  for before, path in re.each(read_with_joined_paths(m, file),
-    [[^(.*)(?:["'`]|sqlite:///|sqlite:|file:|^[A-Za-z.-]+=)]] .. SQLITE_PATH) do
-    local is_for_tests = re.has(path, "(?:^|[/_.-])test[_.-]")
-    local is_computed = re.has(before, [[(?:[jJ]oin|resolve)\(.*, *$|[+/] *$]]) and not re.has(before, [[cwd\(\), *$]])
-    if not is_for_tests and before:find("__dirname $") then
-      paths:add(m.below .. text.dir(file) .. "./" .. path, m.python and m.below .. "./" .. path)
-    elseif not is_for_tests and not is_computed and not path:find("../../", 1, true) then
-      paths:add(m.below .. path)
+-- Returns the name of the volume for a path. The commands of one module and image share it, and no other service does.
+local function name_volume(m, path, suffix)
+  local owners, owner = m.project.volume_owners, ("%s\n%s\n%s"):format(m.dir, m.dockerfile or "", path)
+  for name, other in pairs(owners) do
+    if other == owner then
+      return name
     end
   end
+  local prefix, count, name = m.is_top and m.project.id or text.name(m.path), 0
+  repeat
+    count = count + 1
+    local ending = suffix .. (count > 1 and "-" .. count or "")
+    name = text.name(prefix:sub(1, 62 - #ending) .. "-" .. ending)
+  until not owners[name]
+  owners[name] = owner
+  return name
 end
 
-local function find_sqlite_paths(m)
-  local paths = Set.new()
-  for _, file in ipairs(m:list("**/*.{go,py,js,mjs,cjs,ts,java,kt,properties,toml,yaml,yml}")) do
-    if not re.has(file, "(?:^|[/_.])(?:tests?|spec|conftest)[/_.]|compose") and m:find(file, SQLITE_END .. [[(?:["'`?]|$)]]) then
-      add_sqlite_paths(m, file, paths)
-    end
-  end
-  return paths
-end
-
-local function link_sqlite_files(m, paths, volume)
+local function link_sqlite_files(m, paths)
+  local volume = name_volume(m, ".flotilla/data", "data")
   local setup = ("sh %s.flotilla/sqlite.sh %s && cd $STATE_DIRECTORY/release/app && "):format(m.below, table.concat(paths, " "))
   m.command, m.release = setup .. m.command, m.release and setup .. m.release
   m.volumes:add(volume .. ":.flotilla/data")
@@ -69,40 +49,25 @@ local function link_sqlite_files(m, paths, volume)
   end
 end
 
--- Returns the directories in which the code keeps data. The code names such a directory as a path, the repository has
--- no files in it, and there is a further sign: Git ignores it, or the code creates it or stores uploads in it.
--- A service whose records have a known place may still have a directory for uploads.
-local function find_data_directories(m, has_place)
-  local names = (has_place or m.database or m.needs:has("db")) and UPLOADS or UPLOADS .. "|data|db|database|storage"
-  local path, candidates = "((?:[\\w-]+/)*\\.?(?:" .. names .. "))", Set.new()
-  for dir in re.each(m:read_all(".{git,docker}ignore"), "^/?" .. path .. [[(?:/(?:\*\*?|\*\.(?:json|db|sqlite3?))?)?$]]) do
-    candidates:add(dir)
-  end
-  for _, file in ipairs(m:list("{*,*/*}/.{gitkeep,keep,gitignore}")) do
-    candidates:add(re.match(file, "^" .. path .. "/[^/]*$"))
-  end
-  local source = m.source .. m.settings
-  local named = candidates:map(function(dir)
-    local uses = [=[["'`=:]\./@["'`/]|=@(?:/|$)|["'`]@/|(?:[jJ]oin|resolve|Path)\(.*["']@["']|]=]
-      .. [=[(?:__dirname|_DIR_*|_PATH) *[./+] *["']/?@\b]=]
-    return re.has(source, (uses:gsub("@", function() return re.quote(dir) end))) and dir or nil
-  end)
-  local created = re.has(source, [[\b(?:[mM]kdir(?:Sync|All)?|makedirs|create_dir_all)\(]])
-  named:add(created and re.match(source, [=[(?:\|\||\?\?|[=:,]|[mM]kdir[A-Za-z]*\(|makedirs\() *["']\./]=] .. path .. [=[/?["']]=]) or nil)
-  named:add(re.match(source, [=[(?:\bdest(?:ination)? *:|UPLOADS?_(?:FOLDER|DIR)[A-Z]*["']?]? *=|\bcb\(null,) *["'](?:\./)?]=]
-    .. "((?:[\\w-]+/)*(?:" .. UPLOADS .. [=[))/?["']]=]))
-  return named:map(function(dir)
-    local has_files = re.has(table.concat(m:list(dir .. "/**/*.*"), "\n"), [[/[^./][^/]*$]])
-    if has_files and re.has(dir, UPLOADS) then
-      m:add_step('%s stores uploaded files in %s, which needs a volume: add one for that directory under "volumes"', m.name, dir)
-    end
-    return not has_files and dir or nil
-  end)
+local function is_for_uploads(dir)
+  return re.has(dir, "(?:" .. data_paths.UPLOADS .. ")$")
 end
 
--- The commands of one module share its volumes.
-local function volume_name(m, suffix)
-  return text.name((m.is_top and m.project.id or text.name(m.path)):sub(1, 62 - #suffix) .. "-" .. suffix)
+-- Returns the directories of the module that get a volume, and whether one of them may hold a database. A service
+-- whose records have a known place may still have a directory for uploads.
+local function choose_directories(m, has_place)
+  local dirs, may_hold_database = Set.new(), false
+  for _, dir in ipairs(data_paths.find_directories(m)) do
+    if data_paths.has_files(m, dir) then
+      if is_for_uploads(dir) and not m.process then
+        m:add_step('%s stores uploaded files in %s, which needs a volume: add one for that directory under "volumes"', m.name, dir)
+      end
+    elseif is_for_uploads(dir) or not (has_place or m.database or m.needs:has("db")) then
+      dirs:add(dir)
+      may_hold_database = may_hold_database or not is_for_uploads(dir)
+    end
+  end
+  return dirs, may_hold_database
 end
 
 local function is_on_volume(m, path)
@@ -116,28 +81,43 @@ local function is_on_volume(m, path)
 end
 
 local function keep_directory(m, path)
-  if not is_on_volume(m, path) then
-    local name = volume_name(m, #m.volumes == 0 and m.kind == "django" and "files" or #m.volumes == 0 and not m.needs_volume and "data"
-      or path:match("[^/]*$"):sub(1, 20))
-    local is_taken = re.has(m.volumes:lines(), "^" .. name .. ":") or m.needs_volume and name == volume_name(m, "data")
-    name = is_taken and volume_name(m, "data-" .. #m.volumes + 1) or name
-    m.volumes:add(name .. ":" .. path)
-    m:why("It keeps its data in %s, which is the volume %s.", path, name)
+  local scale = m.declared and data.flatten(m.declared.keys, "scale") or ""
+  if is_on_volume(m, path) then
+    return
+  elseif re.has(scale, [[=(?:[2-9]|\d{2,})$]]) then
+    m:add_step('%s has several instances, and keeps data in %s: add a volume for it under "volumes", and list that in '
+      .. '"shareable_volumes"', m.name, path)
+    return
   end
+  local suffix = #m.volumes == 0 and (m.kind == "django" and "files" or not m.needs_volume and "data") or path:match("[^/]*$"):sub(1, 20)
+  local name = name_volume(m, path, m.needs_volume and suffix == "data" and "files" or suffix)
+  m.volumes:add(name .. ":" .. path)
+  m:why("It keeps its data in %s, which is the volume %s.", path, name)
+end
+
+-- A volume is filled once, so a volume over the image's own files would keep those of the first release.
+local function has_files_of_image(m, dir)
+  local below = "^" .. re.quote(dir) .. "/"
+  local root = m.image.source_dir or m.image.workdir or "/"
+  if re.has(root .. "/\n" .. (m.image.workdir or "") .. "/", below) then
+    return true
+  end
+  return not re.has(dir, "/\\.?(?:" .. data_paths.NAMES .. ")$") and (re.has(m.image.copy_targets:lines(), below)
+    or text.starts_with(dir, root .. "/") and data_paths.has_files(m, dir:sub(#root + 2)))
 end
 
 -- A variable of an example that leads into a volume, such as DATABASE_PATH=/data/app.db, is part of that advice.
 local function follow_examples(m)
   for _, example in ipairs(m.examples) do
-    for _, dir in ipairs(example.volumes) do
-      local is_code = re.has((m.image.workdir or "") .. "/\n" .. (m.image.source_dir or "") .. "/", "^" .. re.quote(dir) .. "/")
-      m.data_paths:add(not is_code and dir or nil)
-      for name, value in data.entries(not is_code and example.variables) do
+    local dirs = example.volumes:map(function(dir) return not has_files_of_image(m, dir) and dir or nil end)
+    for _, dir in ipairs(dirs) do
+      for name, value in data.entries(example.variables) do
         local is_inside = re.has(value, "^(?:(?:sqlite3?|file):/*)?" .. re.quote(dir) .. [[(?:/[\w./-]*)?$]])
         m:provide(name, is_inside and not m.image.env[name] and not m.database and value or nil)
       end
     end
-    if #example.volumes > 0 then
+    if #dirs > 0 then
+      m.data_paths:extend(dirs)
       return
     end
   end
@@ -150,7 +130,8 @@ local function find_declared_sqlite_directories(m)
     settings[#settings + 1] = not m.env[name] and value or nil
   end
   table.sort(settings)
-  for dir in re.each(table.concat(settings, "\n"), [[(?:^|[ =]|sqlite3?:///|file:)((?:/[\w.-]+)+)/[\w.-]+]] .. SQLITE_END .. [[\b]]) do
+  for dir in re.each(table.concat(settings, "\n"), [[(?:^|[ =]|sqlite3?:///|file:)((?:/[\w.-]+)+)/[\w.-]+]] .. data_paths.SQLITE_END
+    .. [[\b]]) do
     dirs:add(dir ~= m.image.workdir and dir or nil)
   end
   return dirs
@@ -158,12 +139,30 @@ end
 
 -- A volume would hide the code in a directory, from the second release on.
 local function add_sqlite_directories(m)
-  for _, path in ipairs(m.image.workdir and find_sqlite_paths(m) or {}) do
+  for _, path in ipairs(m.image.workdir and data_paths.find_sqlite_files(m) or {}) do
     local dir = text.dir(text.normalize_path(path))
     if dir ~= "" and not dir:find("^%.%./") and not m:find(dir .. "**/*.{go,py,js,mjs,cjs,ts,java,kt,rb,php,cs,sql}") then
       m.data_paths:add(m.image.workdir .. "/" .. dir:sub(1, -2))
     end
   end
+end
+
+-- Returns true if a database of the service may have a place.
+local function add_guessed_image_paths(m, has_sqlite)
+  local root, has_place = m.image.workdir or m.image.source_dir, #m.volumes + #m.image.volumes + #m.data_paths > 0
+  if root and not m.framework then
+    local dirs, may_hold_database = choose_directories(m, has_place)
+    for _, dir in ipairs(dirs:add(m.data_dir)) do
+      m.data_paths:add(root .. "/" .. dir)
+    end
+    has_place = has_place or may_hold_database or m.data_dir ~= nil
+  end
+  if has_sqlite and m.go and not has_place and re.has(m.source, USES_HOME) then
+    m:provide("HOME", "/data")
+    m.data_paths:add("/data")
+    return true
+  end
+  return has_place
 end
 
 -- An anonymous volume would end with its instance, so each path that the image declares gets a named one.
@@ -182,15 +181,7 @@ local function add_image_volumes(m)
   if has_sqlite and #m.volumes + #m.image.volumes + #m.data_paths == 0 then
     add_sqlite_directories(m)
   end
-  local root = m.image.workdir or m.image.source_dir
-  local has_place = #m.volumes + #m.image.volumes + #m.data_paths > 0
-  for _, dir in ipairs(root and not m.framework and not m.process and find_data_directories(m, has_place):add(m.data_dir) or {}) do
-    m.data_paths:add(root .. "/" .. dir)
-  end
-  if has_sqlite and m.go and #m.volumes + #m.image.volumes + #m.data_paths == 0 and re.has(m.source, USES_HOME) then
-    m:provide("HOME", "/data")
-    m.data_paths:add("/data")
-  end
+  local has_place = add_guessed_image_paths(m, has_sqlite)
   for _, path in ipairs(paths:extend(m.image.volumes):extend(m.data_paths)) do
     if not re.has(path, [[^/[\w./-]+$]]) then
       m:add_step('The VOLUME "%s" of %s is not a known path: add it under "volumes"', path, m.name)
@@ -198,7 +189,7 @@ local function add_image_volumes(m)
       keep_directory(m, (path:gsub("/$", "")))
     end
   end
-  if #m.volumes == 0 and (has_sqlite or m.data_dir) then
+  if not has_place and (has_sqlite or m.data_dir) then
     m:add_step('%s keeps its data in %s, which is lost with each container: add a volume for it under "volumes"', m.name,
       m.data_dir or "SQLite")
   end
@@ -214,15 +205,21 @@ end
 local function add_volumes(m)
   -- sitecustomize.py moves the SQLite files of Python's frameworks, whose paths are often computed.
   local has_sqlite = m.kind ~= "python" and m.kind ~= "django" and not m.data_dir and uses_sqlite(m)
-  local paths = has_sqlite and m.command and m.kind ~= "next" and find_sqlite_paths(m) or {}
-  local dirs = (m.process or m.kind == "next" or m.kind == "django") and Set.new() or find_data_directories(m)
-  if #paths > 0 then
-    link_sqlite_files(m, paths, volume_name(m, "data"))
-  elseif has_sqlite and m.command and #dirs == 0 and re.has(m.source, USES_HOME) then
+  local paths = has_sqlite and m.command and m.kind ~= "next" and data_paths.find_sqlite_files(m) or Set.new()
+  local dirs, has_place = Set.new(), false
+  if m.kind ~= "next" and m.kind ~= "django" then
+    dirs, has_place = choose_directories(m, false)
+  end
+  local outside = paths:map(function(path)
+    return not dirs:has(text.dir(text.normalize_path(path)):sub(#m.below + 1, -2)) and path or nil
+  end)
+  if #outside > 0 then
+    link_sqlite_files(m, outside)
+  elseif has_sqlite and m.command and not has_place and re.has(m.source, USES_HOME) then
     local setup = ("export HOME=$PWD/%s.flotilla/home && "):format(m.below)
     m.command, m.release = setup .. m.command, m.release and setup .. m.release
     dirs:add(".flotilla/home")
-  elseif has_sqlite and #dirs == 0 then
+  elseif has_sqlite and not has_place then
     m:add_step('%s uses SQLite, and its file has no volume yet: add one under "volumes", and configure the database\'s '
       .. "path in it", m.name)
   end
@@ -233,20 +230,27 @@ end
 
 -- These paths are computed, so the user must name the directory.
 local function warn_of_other_data(m)
-  if re.has(m.source, [[\bUPLOADS?_(?:FOLDER|DIR)]]) then
+  local has_step = re.has(m.steps:lines(), "stores uploaded files")
+  if #m.volumes == 0 and not has_step and re.has(m.source, [[\bUPLOADS?_(?:FOLDER|DIR)]]) then
     m:add_step('%s has a directory for uploaded files, which needs a volume: add one for that directory under "volumes"', m.name)
   end
-  if re.has(m.source, USES_HOME) then
+  if #m.volumes:map(function(entry) return not is_for_uploads(entry) and entry or nil end) == 0
+    and re.has(m.source, USES_HOME) then
     m:add_step("%s uses its home directory, which is emptied with each release: if it keeps data there, add a volume "
       .. 'under "volumes" and configure that path', m.name)
   end
 end
 
 function storage.apply(project)
+  project:each_service(function(m)
+    for _, entry in ipairs(data.texts(m.declared and m.declared.keys, "volumes")) do
+      project.volume_owners[entry:match("^[^:/]*")] = "the Compose file"
+    end
+  end)
   project:each(add_image_volumes, function(m) return m.is_service and m.image end)
   project:each(add_volumes, function(m) return m.is_service and not m.site and not m.image and m.kind ~= "image" end)
   project:each(warn_of_other_data, function(m)
-    return m.is_service and not m.site and not m.process and #m.volumes == 0 and m.kind ~= "django"
+    return m.is_service and not m.site and not m.process and m.kind ~= "django"
   end)
 end
 

@@ -361,6 +361,34 @@ def a_directory_that_git_ignores_and_the_code_names_gets_a_volume() -> None:
     project.reports("stores uploaded files in uploads")
 
 
+def node_project(code: str, **files: str) -> dict[str, str]:
+    return {"package.json": '{"main": "a.js"}', "a.js": code, "Dockerfile": DOCKERFILE, **files}
+
+
+def no_volume_covers_code_or_the_output_of_a_build() -> None:
+    readme = ("docker run -v ./views:/app/views -v dist:/app/dist -v ./site:/srv/site shop\n"
+              "docker run --network shop -v pg:/var/lib/pg postgres\n")
+    files = {"README.md": readme, "views/a.ejs": "", ".gitignore": "data/\n", "Dockerfile": DOCKERFILE + "COPY site /srv/site\n",
+             "compose.yaml": "services: {web: {build: ., volumes: ['.:/app', 'state:/opt/state']}}"}
+    check(not Project(node_project("require('./data/posts.json')", **files)).services["shop"].get("volumes"), "a volume would freeze code")
+
+
+def a_guessed_volume_is_shared_with_workers_only() -> None:
+    code = "multer({dest: 'uploads/'});\nnew sqlite3.Database(name, 'sqlite:')"
+    project = Project(node_project(code, **{"compose.yaml": """
+services:
+  web: {build: ., ports: ["80:8000"]}
+  worker: {build: ., command: node worker.js}
+  store: {image: minio/minio, volumes: ["data:/data"]}
+volumes: {data: }
+"""}))
+    equal([project.services[name]["volumes"] for name in ("shop", "worker", "store")],
+          [["shop-data-2:/app/uploads"], ["shop-data-2:/app/uploads"], ["shop-data:/data"]])
+    project.reports("keeps its data in SQLite")
+    replicas = "services: {web: {build: ., ports: ['80:8000'], deploy: {replicas: 3}}}"
+    Project(node_project(code, **{"compose.yaml": replicas})).reports("has several instances, and keeps data in /app/uploads")
+
+
 def a_sqlite_file_in_the_home_directory_gets_a_volume() -> None:
     files = {"go.mod": "module shop", "main.go": 'package main\nfunc main() {\n\tsql.Open("sqlite3", os.UserConfigDir())\n}\n'}
     service = Project(files).services["shop"]
@@ -377,6 +405,38 @@ def the_example_that_the_dockerfile_copies_is_read() -> None:
                        "Procfile": "web: node a.js\nrelease: npm run seed\n"})
     equal((project.services["shop"]["port"], project.services["shop"]["run"]), (3001, "node a.js"))
     project.reports("NODE_ENV=development", "seeds its database", "flotilla secret set shop/admin-key")
+
+
+def passwords_in_a_dockerfile_are_replaced_or_named() -> None:
+    project = Project({"Dockerfile": DOCKERFILE + "ARG DB_ROOT_PASS=published\nENV JWT_SECRET=published\n"})
+    equal(project.services["shop"]["env"], {"JWT_SECRET": "secret:shop/jwt-secret"})
+    project.reports('sets DB_ROOT_PASS to a value that anyone with the repository knows: give it another under "build.args"')
+    project = Project({"Dockerfile": DOCKERFILE, "db.Dockerfile": "FROM mysql:8\nCOPY schema.sql /docker-entrypoint-initdb.d\n", "compose.yaml": """
+services:
+  web: {build: ., ports: ["80:8000"]}
+  db: {build: {context: ., dockerfile: db.Dockerfile}, environment: {MYSQL_PASSWORD: also-in-the-code}}
+"""})
+    equal(project.services["db"]["env"], {"MYSQL_PASSWORD": "also-in-the-code"})
+    project.reports("replace it with a secret")
+
+
+def a_directory_of_the_host_becomes_a_volume_and_an_optional_key_stays_unset() -> None:
+    compose = "services: {web: {build: ., ports: ['80:8000'], volumes: ['/opt/shop/boards:/app/boards']}}"
+    service = Project(node_project('readEnv("AUTH_SECRET_KEY", ""); process.env.AUTH_SECRET_KEY', **{"compose.yaml": compose})).services["shop"]
+    equal((service["volumes"], service.get("env", {})), (["shop-data:/app/boards"], {}))
+
+
+def a_go_driver_is_connected_unless_the_readme_runs_without_it() -> None:
+    files = {"go.mod": "module shop", "main.go": 'package main\nimport "github.com/lib/pq"\nfunc main() {\n\tflag.Bool("migrate", false, "")\n}\n'}
+    project = Project({**files, "dsn.go": 'package main\nvar dsn = os.Getenv("SHOP_DSN")\n'})
+    project.reports("It reads SHOP_DSN", "has the flag --migrate")
+    Project({**files, "Dockerfile": DOCKERFILE, "README.md": "docker run -v data:/data shop"}).reports("also has a driver for postgres")
+
+
+def the_settings_of_a_flask_instance_are_uploaded() -> None:
+    project = Project({"app.py": "from flask import Flask\napp = Flask(__name__, instance_relative_config=True)\napp.config.from_pyfile('config.py')\n"})
+    check("instance/config.py" in project.services["shop"]["include"], project.services)
+    project.reports("Create instance/config.py")
 
 
 def collected_static_files_are_not_collected_again() -> None:
@@ -426,6 +486,9 @@ if __name__ == "__main__":
             a_development_file_shows_where_the_sqlite_file_goes, the_probe_of_the_dockerfile_comes_first,
             the_readme_shows_how_to_run_the_image, a_dockerfile_in_a_folder_builds_what_no_rule_can,
             a_directory_that_git_ignores_and_the_code_names_gets_a_volume, a_sqlite_file_in_the_home_directory_gets_a_volume,
+            no_volume_covers_code_or_the_output_of_a_build, a_guessed_volume_is_shared_with_workers_only,
+            passwords_in_a_dockerfile_are_replaced_or_named, a_go_driver_is_connected_unless_the_readme_runs_without_it,
+            the_settings_of_a_flask_instance_are_uploaded, a_directory_of_the_host_becomes_a_volume_and_an_optional_key_stays_unset,
             the_example_that_the_dockerfile_copies_is_read, collected_static_files_are_not_collected_again,
             django_is_found_although_manage_py_names_no_settings, a_services_own_lists_extend_those_of_its_preset,
             the_import_replaces_a_database_only_on_request, a_link_does_not_bring_private_files_into_the_result,

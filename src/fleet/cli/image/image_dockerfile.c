@@ -80,7 +80,7 @@ static bool is_dispensable(struct bytes instruction, struct bytes word)
     }
     return (bytes_eq_nocase(instruction, BYTES_LITERAL("COPY")) ||
             bytes_eq_nocase(instruction, BYTES_LITERAL("ADD"))) &&
-           bytes_eq_str(word, "--link");
+           (bytes_eq_str(word, "--link") || bytes_has_prefix(word, BYTES_LITERAL("--link=")));
 }
 
 static enum err append_line(const struct dockerfile_reader *reader, struct bytes line,
