@@ -20,7 +20,7 @@ local BUILT_IN = "traefik|certbot|watchtower|nginx-proxy|acme-companion"
 local SERVERS = "postgres(?:ql)?|postgis|mysql|mariadb|redis|valkey|mongo(?:db)?|memcached|rabbitmq|kafka|minio|keycloak|"
   .. "elasticsearch|opensearch|grafana|prometheus"
 local PROXIES = "nginx|nginx-unprivileged|openresty|caddy|httpd|haproxy|envoy|kong|oauth2-proxy|varnish"
-local HOST_DATA = [[^(?:~|/opt|/srv|/data|/mnt|/home|/var/lib|/path)(?:/[\w-]+)*/?$]]
+local HOST_DATA = [[^(?:~|/opt|/srv|/data|/mnt|/home|/Users|/var/lib|/path)(?:/[\w-]+)*/?$]]
 local SERVER_OF = { DATABASE_URL = "db", REDIS_URL = "redis" }
 
 local function image_name(service)
@@ -174,7 +174,7 @@ end
 -- True if the value is the password of a server that keeps its image, or an address of another service of the file.
 local function is_for_own_server(modules, value)
   for name, m in pairs(modules) do
-    if re.has(value, "[@=]" .. re.quote(name) .. "(?:[:/; ]|$)") then
+    if re.has(value, "(?:[@=]|//)" .. re.quote(name) .. "(?:[:/; ]|$)") then
       return true
     end
     for variable, own in data.entries(is_foreign(m) and m.declared.variables) do
@@ -237,8 +237,8 @@ local function adapt_mounts(m, top)
     elseif re.has(path, [[\.(?:json|php|ya?ml|toml|conf|ini|xml|properties|py|js)$]]) and not top:list(path)[1] then
       m:add_step('%s mounts %s, which the repository does not have: create it, and add "dir: ." and '
         .. '"container.mounts: [%s:%s]"', m.name, path, path, data.text(mount, "target") or "")
-    elseif not dir and data.text(mount, "type") == "bind" and not mount.read_only and m.kind ~= "image"
-      and re.has(data.text(mount, "source"), HOST_DATA) then
+    elseif not dir and data.text(mount, "type") == "bind" and not mount.read_only
+      and re.has(data.text(mount, "source"), HOST_DATA) and not re.has(data.text(mount, "target"), "^/(?:host|rootfs|var/lib/docker)") then
       m.project.notes:add(("The directory %s of the host becomes a volume, which starts empty."):format(mount.source))
       mount.type, mount.source = "volume", nil
       kept[#kept + 1] = mount
@@ -348,10 +348,12 @@ local function take_services(project, model, published)
       take_variables(m, modules)
       adapt_mounts(m, project.modules[1])
       drop_unknown_keys(m)
-      project.steps:extend(m.steps)
     end
   end
   translate(project, model, modules)
+  for _, m in ipairs(declared) do
+    project.steps:extend(m.declared.problem and {} or m.steps)
+  end
   if former_name and #declared > 1 then
     local own = modules[project.id].declared.keys
     data.put(own, "aliases", Set.new():extend(data.texts(own, "aliases")):add(former_name))

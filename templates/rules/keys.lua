@@ -90,7 +90,8 @@ function keys.replace_own_keys(m)
     -- Without a value by default, such a key turns on a check of tokens that another system issues.
     local is_switch = name:find("^AUTH_") and not m.required:has(name) and re.has(m.source, name .. [=[["'], *(?:""|'')\)]=])
     names:add(keys.is_own_key(m, name) and not is_switch and not m.provided:has(name) and name or nil)
-    m.required:add(m.kind ~= "image" and keys.is_login_password(m, name) and name or nil)
+    local is_turned_off = name:find("ADMIN") and data.get(m.declared and m.declared.variables, name) == ""
+    m.required:add(m.kind ~= "image" and not is_turned_off and keys.is_login_password(m, name) and name or nil)
   end
   if m.spring then
     list_spring_keys(m, names)

@@ -17,6 +17,8 @@ local function rank(m)
   local is_project = m.name == m.project.id
   if m.entry_rank then
     return m.entry_rank, m.entry_reason
+  elseif not is_project and re.has(m.name, "(?:^|-)(?:samples?|examples?)(?:-|$)") then
+    return 9.5, "it is the only server"
   elseif not is_project
     and re.has(m.name, "(?:^|-)(?:admin|backoffice|internal|debug|metrics|monitor(?:ing)?|prometheus|grafana|db|sql|kafka)(?:-|$)") then
     return 9, "it is the only server"

@@ -21,13 +21,14 @@ end
 
 -- Returns the name of the volume for a path. The commands of one module and image share it, and no other service does.
 local function name_volume(m, path, suffix)
-  local owners, owner = m.project.volume_owners, ("%s\n%s\n%s"):format(m.dir, m.dockerfile or "", path)
+  local owners, owner = m.project.volume_owners, ("%s\n%s\n%s"):format(m.dir, m.dockerfile or m.kind == "image" and m.name or "", path)
   for name, other in pairs(owners) do
     if other == owner then
       return name
     end
   end
-  local prefix, count, name = m.is_top and m.project.id or text.name(m.path), 0
+  local prefix = m.kind == "image" and m.project.id .. "-" .. m.name or m.is_top and m.project.id or text.name(m.path)
+  local count, name = 0
   repeat
     count = count + 1
     local ending = suffix .. (count > 1 and "-" .. count or "")
@@ -202,6 +203,15 @@ local function add_image_volumes(m)
   end
 end
 
+-- The same holds for a service that only runs an image.
+local function name_anonymous_volumes(m)
+  local keys = m.declared.keys
+  for _, path in ipairs(data.texts(keys, "container", "volumes")) do
+    m.volumes:add(name_volume(m, path, "data") .. ":" .. path)
+    keys.container.volumes = nil
+  end
+end
+
 local function add_volumes(m)
   -- sitecustomize.py moves the SQLite files of Python's frameworks, whose paths are often computed.
   local has_sqlite = m.kind ~= "python" and m.kind ~= "django" and not m.data_dir and uses_sqlite(m)
@@ -248,6 +258,9 @@ function storage.apply(project)
     end
   end)
   project:each(add_image_volumes, function(m) return m.is_service and m.image end)
+  project:each(name_anonymous_volumes, function(m)
+    return m.is_service and m.kind == "image" and m.declared and not data.get(m.declared.keys, "scale")
+  end)
   project:each(add_volumes, function(m) return m.is_service and not m.site and not m.image and m.kind ~= "image" end)
   project:each(warn_of_other_data, function(m)
     return m.is_service and not m.site and not m.process and m.kind ~= "django"

@@ -426,6 +426,23 @@ def a_directory_of_the_host_becomes_a_volume_and_an_optional_key_stays_unset() -
     equal((service["volumes"], service.get("env", {})), (["shop-data:/app/boards"], {}))
 
 
+def a_sample_is_no_entry_point_and_a_password_of_a_kept_server_stays() -> None:
+    project = Project({"shop-admin/Dockerfile": DOCKERFILE, "sample-client/Dockerfile": DOCKERFILE, "shop-admin/go.mod": "", "sample-client/go.mod": "",
+                       "schema.sql": "", "compose.yaml": """
+services:
+  admin: {build: shop-admin, ports: ["80:8000"], environment: {PARAMS: "--url=jdbc:mysql://mysql/a --password=root", ADMIN_PASSWORD: ""}}
+  sample: {build: sample-client, ports: ["81:8000"]}
+  mysql:
+    image: mysql:8.4
+    environment: {MYSQL_ROOT_PASSWORD: root}
+    volumes: ["./schema.sql:/docker-entrypoint-initdb.d/a.sql:ro", "/Users/me/mysql:/var/lib/mysql"]
+"""})
+    admin = project.services["admin"]
+    equal((admin["route"], admin["env"]), (["shop.example.com/*"], {"PARAMS": "--url=jdbc:mysql://mysql/a --password=root"}))
+    project.reports("PARAMS of admin", "/Users/me/mysql of the host becomes a volume")
+    check("/var/lib/mysql" in str(project.services["mysql"].get("volumes")), project.services["mysql"])
+
+
 def a_go_driver_is_connected_unless_the_readme_runs_without_it() -> None:
     files = {"go.mod": "module shop", "main.go": 'package main\nimport "github.com/lib/pq"\nfunc main() {\n\tflag.Bool("migrate", false, "")\n}\n'}
     project = Project({**files, "dsn.go": 'package main\nvar dsn = os.Getenv("SHOP_DSN")\n'})
@@ -488,6 +505,7 @@ if __name__ == "__main__":
             a_directory_that_git_ignores_and_the_code_names_gets_a_volume, a_sqlite_file_in_the_home_directory_gets_a_volume,
             no_volume_covers_code_or_the_output_of_a_build, a_guessed_volume_is_shared_with_workers_only,
             passwords_in_a_dockerfile_are_replaced_or_named, a_go_driver_is_connected_unless_the_readme_runs_without_it,
+            a_sample_is_no_entry_point_and_a_password_of_a_kept_server_stays,
             the_settings_of_a_flask_instance_are_uploaded, a_directory_of_the_host_becomes_a_volume_and_an_optional_key_stays_unset,
             the_example_that_the_dockerfile_copies_is_read, collected_static_files_are_not_collected_again,
             django_is_found_although_manage_py_names_no_settings, a_services_own_lists_extend_those_of_its_preset,
