@@ -44,6 +44,8 @@ if volume.exists():
             database["NAME"] = volume / pathlib.Path(database["NAME"]).name
     if root in pathlib.Path(getattr(project, "MEDIA_ROOT", ""), "file").resolve().parents:
         MEDIA_ROOT = volume / "media"
+        if os.access(volume, os.W_OK):
+            MEDIA_ROOT.mkdir(exist_ok=True)
 
 # Without DEBUG, Django does not serve uploads. A project without a MEDIA_URL of its own does not publish them.
 if os.environ.get("SERVE_MEDIA") == "1" and getattr(project, "MEDIA_ROOT", "") and (getattr(project, "MEDIA_URL", "") or "").strip("/"):

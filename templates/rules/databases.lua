@@ -191,7 +191,11 @@ function databases.connect(m)
   if m.database then
     databases.use(m, m.database)
     m:why("It uses a database (%s).", m.database)
-    if m.go then
+    local schema = m.spring and not re.has(m.libraries, "flyway|liquibase") and not re.has(m.settings, [[ddl-auto|sql\.init|initializ]])
+      and m:find("{,*/,*/*/}*.sql", "^(?:CREATE TABLE|create table)")
+    if schema then
+      m:add_step("%s does not create its tables: load %s into the database with flotilla backups load", m.name, schema)
+    elseif m.go then
       connect_go(m)
     end
     if not m.python and not m.spring and (m.declared or not re.has(m.source, [[\bDATABASE_URL\b]])) then

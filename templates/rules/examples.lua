@@ -25,7 +25,8 @@ end
 -- True for an image such as "ghcr.io/owner/shop:latest" in the project "shop".
 local function is_own_image(m, image)
   local name, own = compact((image or ""):match("([^/]*)$"):match("^[^:@]*")), compact(m.folder)
-  return image ~= nil and (name == own or #name > 3 and own:find(name, 1, true) ~= nil and not re.has(name, SERVERS))
+  return image ~= nil and (name == own or #name > 3 and own:find(name, 1, true) ~= nil and not re.has(name, SERVERS)
+    or #own > 5 and text.starts_with(name, own) and not re.has(name, "(?:db|database|worker|proxy)$"))
 end
 
 -- An example that mounts the project's own code is meant for development.

@@ -35,7 +35,7 @@ end
 function keys.is_confidential(name, value)
   local is_named = re.has(name:upper(), "(?:(?:^|_)PASS|PASSWORD|PASSWD|PWD|SECRET|TOKEN|KEY|SALT|CREDENTIALS?)(?:_|$)")
     and not re.has(name:upper(), "(?:SORT|CACHE|PARTITION|PRIMARY|ROUTING|PUBLIC)_KEY")
-    and not re.has(name:upper(), "_(?:FILE|PATH|DIR|URL|NAME|HEADER|TTL|TIMEOUT|LENGTH|MINUTES|SECONDS|DAYS|IN|DURATION|ENABLED)$")
+    and not re.has(name:upper(), "_(?:FILE|PATH|DIR|URL|(?:DIR)?NAME|HEADER|TTL|TIMEOUT|LENGTH|MINUTES|SECONDS|DAYS|IN|DURATION|ENABLED)$")
   return is_named and not re.has((value or ""):lower(), "^(?:true|false|yes|no|0|1)$")
     or re.has((value or ""):lower(), "://[^/@]*:[^/@]*@|(?:password|pwd)=")
 end
@@ -84,6 +84,9 @@ function keys.replace_own_keys(m)
   end
   for name in re.each(m.image and m.image.text, [[^ENV +([A-Z][A-Z\d_]*)]]) do
     candidates:add(name)
+  end
+  for name in re.each(m.image and m:read_all("{,docker/}{start,entrypoint,docker-entrypoint}*.sh"), [[\$\{?([A-Z][A-Z\d_]*)]]) do
+    candidates:add(keys.is_login_password(m, name) and name or nil)
   end
   candidates:extend(m.named):extend(m.required):extend(data.keys(m.example)):extend(m.mentioned)
   for _, name in ipairs(candidates:extend(data.keys(m.examples[1] and m.examples[1].variables))) do
@@ -141,9 +144,10 @@ function keys.warn_of_public_service(m)
     [=[[Dd]efault (?:admin |user |username(?:/| and ))?(?:credentials|password|login)|\badmin`? ?[/:] ?`?admin|[Pp]assword[*:` ]+admin]=])
   local is_in_code = #m.routes > 0
     and re.has(m.source, [=[(?:[hH]ash(?:Sync|pw|_?[pP]assword)?|set_password|\.encode)\(b?["'](?:admin|password|changeme)\d*["']]=])
-  if readme or is_in_code then
+  local dump = #m.routes > 0 and m:find("{,*/,*/*/}*.sql", [=[^(?:INSERT|insert) .*(?:[uU]ser|admin).*['"]admin['"]]=])
+  if readme or dump or is_in_code then
     m:add_step("%s names a default login, with which anyone could sign in to %s: change it before others find the site",
-      readme or "The code", m.name)
+      readme or dump or "The code", m.name)
   end
   if re.has((m.release or "") .. " " .. (m.command or ""), [[\b(?:db:)?seed\b]]) then
     m:add_step("%s seeds its database: if that creates accounts, change their passwords before others find the site", m.name)

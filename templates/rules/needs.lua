@@ -6,6 +6,7 @@ local re = require("re")
 local records = require("records")
 local Set = require("set")
 local shell = require("shell")
+local storage = require("storage")
 local text = require("text")
 
 local needs = {}
@@ -157,6 +158,9 @@ local function list_unknown_variables(m)
       m.address_variables:add(name)
     end
   end
+  for name in re.each(m.django and not m.is_worker and m.named:lines() or nil, "^(?:SITE_|APP_)?DOMAIN$") do
+    m.address_variables:add(not m.provided:has(name) and name or nil)
+  end
   m.provided:add("PORT", "HOST", "HOSTNAME", "HOME", "PATH", "NODE_ENV", "DATABASE_URL", "REDIS_URL"):extend(m.address_variables)
   for name in pairs(m.image and m.image.env or {}) do
     m.provided:add(not keys.is_login_password(m, name) and name or nil)
@@ -195,6 +199,7 @@ function needs.apply(project)
     copy_kubernetes_switches(m)
     keys.replace_own_keys(m)
     list_unknown_variables(m)
+    storage.warn_of_database_in_memory(m)
   end, function(m) return m.is_service and not m.site end)
 end
 

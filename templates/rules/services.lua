@@ -87,7 +87,8 @@ local function use_placeholder(project)
   elseif top.is_library then
     records.stop('No module of the project starts a server. Name the command in a Procfile, as "web: COMMAND".')
   elseif top:list("*")[1] and not top:find("start.sh") then
-    records.stop('No known project type was detected. Add a Dockerfile, or name the command in a Procfile, as "web: COMMAND".')
+    records.stop('No known project type was detected. Add a Dockerfile, or name the command in a Procfile, as "web: COMMAND".%s',
+      #project.notes > 0 and "\n" .. project.notes:lines() or "")
   end
   top.is_service, top.kind, top.command, top.name, top.upload = true, "unknown", "./start.sh", text.name(top.folder), "."
   top:add_step('Set "run" to the command that starts your service')

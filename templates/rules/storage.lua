@@ -166,6 +166,16 @@ local function add_guessed_image_paths(m, has_sqlite)
   return has_place
 end
 
+-- An image may name its data only in a variable, such as DB_PREFIX=/data/dbs.
+local function has_variable_for_data(m)
+  for name, value in pairs(m.image.env) do
+    if re.has(value, "^/data(?:/|$)") and not m.env[name] and not has_files_of_image(m, "/data") then
+      return not re.has(m.image.copy_targets:lines(), "^/data/")
+    end
+  end
+  return false
+end
+
 -- An anonymous volume would end with its instance, so each path that the image declares gets a named one.
 local function add_image_volumes(m)
   local has_sqlite = m.uses_sqlite or not m.database and not m.needs:has("db") and uses_sqlite(m)
@@ -179,6 +189,7 @@ local function add_image_volumes(m)
     follow_examples(m)
   end
   m.data_paths:extend(m.database and {} or find_declared_sqlite_directories(m))
+  m.data_paths:add(#m.volumes + #m.image.volumes + #m.data_paths == 0 and has_variable_for_data(m) and "/data" or nil)
   if has_sqlite and #m.volumes + #m.image.volumes + #m.data_paths == 0 then
     add_sqlite_directories(m)
   end
@@ -248,6 +259,17 @@ local function warn_of_other_data(m)
     and re.has(m.source, USES_HOME) then
     m:add_step("%s uses its home directory, which is emptied with each release: if it keeps data there, add a volume "
       .. 'under "volumes" and configure that path', m.name)
+  end
+end
+
+-- No node can see that a program keeps its records in memory.
+function storage.warn_of_database_in_memory(m)
+  local has_embedded_server = m.spring and not m.declared and m.has_own_database and not m.data_dir
+  local is_default = re.has(m.source, [=[_(?:uri|url|URI|URL)["']?]? *(?:: *str *)?[=:,] *["']sqlite:///:memory:]=])
+    and not re.has(m.source, [=[["']sqlite:///[^:]]=]) and not m.env.DATABASE_URL
+  if (has_embedded_server or is_default) and not m.process and not m.database and not m.needs:has("db") then
+    m:add_step("By default, %s keeps its database in memory, and loses all records with each release or restart: configure a "
+      .. "server or a file on a volume, and check that a record survives flotilla restart", m.name)
   end
 end
 

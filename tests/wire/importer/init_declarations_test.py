@@ -443,6 +443,21 @@ services:
     check("/var/lib/mysql" in str(project.services["mysql"].get("volumes")), project.services["mysql"])
 
 
+def a_database_in_memory_and_an_unloaded_schema_are_named() -> None:
+    Project({"app.py": FLASK + 'database_uri = "sqlite:///:memory:"\n'}).reports("keeps its database in memory")
+    Project(spring("", "<artifactId>spring-boot-starter-web</artifactId>", "<artifactId>h2</artifactId>")).reports("keeps its database in memory")
+    files = spring("spring.datasource.url=jdbc:mysql://localhost/shop", "<artifactId>spring-boot-starter-web</artifactId>",
+                   "<artifactId>mysql-connector-j</artifactId>")
+    project = Project({**files, "doc/shop.sql": "CREATE TABLE user (name text);\nINSERT INTO user VALUES ('admin');\n"})
+    project.reports("load doc/shop.sql", "doc/shop.sql names a default login")
+
+
+def an_image_may_name_its_data_and_its_password_indirectly() -> None:
+    project = Project({"Dockerfile": DOCKERFILE + "ENV SECRET_DIRNAME=/data\n", "start.sh": "sed s/PASSWORD/$ADMIN_PASSWORD/ users"})
+    equal(project.services["shop"]["volumes"], ["shop-data:/data"])
+    check("shop/admin-password" in project.report and "SECRET_DIRNAME" not in project.report, project.report)
+
+
 def a_go_driver_is_connected_unless_the_readme_runs_without_it() -> None:
     files = {"go.mod": "module shop", "main.go": 'package main\nimport "github.com/lib/pq"\nfunc main() {\n\tflag.Bool("migrate", false, "")\n}\n'}
     project = Project({**files, "dsn.go": 'package main\nvar dsn = os.Getenv("SHOP_DSN")\n'})
@@ -505,6 +520,7 @@ if __name__ == "__main__":
             a_directory_that_git_ignores_and_the_code_names_gets_a_volume, a_sqlite_file_in_the_home_directory_gets_a_volume,
             no_volume_covers_code_or_the_output_of_a_build, a_guessed_volume_is_shared_with_workers_only,
             passwords_in_a_dockerfile_are_replaced_or_named, a_go_driver_is_connected_unless_the_readme_runs_without_it,
+            a_database_in_memory_and_an_unloaded_schema_are_named, an_image_may_name_its_data_and_its_password_indirectly,
             a_sample_is_no_entry_point_and_a_password_of_a_kept_server_stays,
             the_settings_of_a_flask_instance_are_uploaded, a_directory_of_the_host_becomes_a_volume_and_an_optional_key_stays_unset,
             the_example_that_the_dockerfile_copies_is_read, collected_static_files_are_not_collected_again,
