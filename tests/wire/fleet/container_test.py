@@ -473,7 +473,7 @@ CASES = [an_image_supplies_the_command_user_directory_and_environment, a_contain
          killing_the_monitor_the_shim_or_everything_leaves_nothing, killing_the_runtime_during_a_start_leaves_nothing,
          an_exclusive_container_ends_with_its_lease_while_its_shim_hangs, a_release_waits_for_a_missing_runtime_and_the_running_one_stays,
          containers_also_run_where_only_cgroup_version_2_is_mounted, keys_that_a_container_cannot_have_are_rejected,
-         a_container_is_recognized_by_its_address, the_first_page_is_requested_after_the_start_script_has_had_time]
+         the_first_page_is_requested_after_the_start_script_has_had_time, a_container_is_recognized_by_its_address]
 
 
 def main():
