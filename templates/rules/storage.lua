@@ -148,7 +148,7 @@ local function add_sqlite_directories(m)
   end
 end
 
--- Returns true if a database of the service may have a place.
+-- Adds the data directories that the code suggests. Returns true if some volume could hold the service's database.
 local function add_guessed_image_paths(m, has_sqlite)
   local root, has_place = m.image.workdir or m.image.source_dir, #m.volumes + #m.image.volumes + #m.data_paths > 0
   if root and not m.framework then
@@ -214,7 +214,7 @@ local function add_image_volumes(m)
   end
 end
 
--- The same holds for a service that only runs an image.
+-- Names the anonymous volumes of a service that runs a published image, so that its data outlasts its instances.
 local function name_anonymous_volumes(m)
   local keys = m.declared.keys
   for _, path in ipairs(data.texts(keys, "container", "volumes")) do
@@ -262,7 +262,7 @@ local function warn_of_other_data(m)
   end
 end
 
--- No node can see that a program keeps its records in memory.
+-- Nodes detect files outside volumes, but not a database in memory, so only this step can warn of one.
 function storage.warn_of_database_in_memory(m)
   local has_embedded_server = m.spring and not m.declared and m.has_own_database and not m.data_dir
   local is_default = re.has(m.source, [=[_(?:uri|url|URI|URL)["']?]? *(?:: *str *)?[=:,] *["']sqlite:///:memory:]=])
