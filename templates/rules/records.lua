@@ -58,6 +58,7 @@ local MODULE_FIELDS = {
   build_dir = "", -- where a Java build starts
   parent_builds = "", -- the text of the Java build files above it
   artifacts = Set.new, -- its Maven dependencies, including those of its parents
+  shared_dirs = Set.new, -- the directories of the Java modules that it depends on, such as "../core/"
   group = NONE, -- shared by the modules of one build
 
   -- Its files
@@ -146,6 +147,7 @@ local MODULE_FIELDS = {
   needs_volume = false, -- the helpers of Python move its files to a volume
   volumes = Set.new,
   database = NONE, -- the program of its server
+  schema_files = NONE, -- the SQL files that create its tables, if the rules of its language know them
   has_own_database = false, -- it needs no server of "flotilla add"
   own_servers = Set.new, -- the other programs for which that holds
 
