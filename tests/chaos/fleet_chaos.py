@@ -28,6 +28,7 @@ import time
 import urllib.parse
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parent.parent / "lib"))
+import pidfds  # noqa: E402
 import queue_chaos  # noqa: E402
 import rig  # noqa: E402
 from fleet_rig import AT_ONCE, Fleet, has_ended, signal_shims  # noqa: E402
@@ -245,9 +246,9 @@ class Nemesis(queue_chaos.Nemesis):
         """Not a candidate's, which is rolled back for that. Its directory shows that the number is still its."""
         if instance := self.instance_on(node, lambda service, it: it["release"] == service["stable"]):
             try:
-                with open(os.pidfd_open(instance["pid"])) as handle:
+                with open(pidfds.open_process(instance["pid"])) as handle:
                     if os.readlink(f"/proc/{instance['pid']}/cwd").startswith(f"{node.directory}/"):
-                        signal.pidfd_send_signal(handle.fileno(), signal.SIGKILL)
+                        pidfds.send_signal(handle.fileno(), signal.SIGKILL)
             except (FileNotFoundError, ProcessLookupError):
                 pass
 

@@ -15,6 +15,7 @@ import sys
 import time
 import urllib.parse
 
+import pidfds
 import rig
 from rig import Failure, check, wait_until
 
@@ -33,10 +34,10 @@ def signal_shims(directory, number, prefix=""):
                 and os.readlink(entry / "cwd").startswith(f"{directory}/")
         try:
             if is_meant():
-                handle = os.pidfd_open(int(entry.name))
+                handle = pidfds.open_process(int(entry.name))
                 ended.append(handle)
                 if is_meant():  # the number is still its
-                    signal.pidfd_send_signal(handle, number)
+                    pidfds.send_signal(handle, number)
         except OSError:  # it has ended, or is another user's
             pass
     for handle in ended:

@@ -13,6 +13,7 @@ import time
 from collections.abc import Callable, Iterator
 from typing import Any
 
+import pidfds
 import soak_link
 import soak_promises
 import wall_clock
@@ -67,8 +68,8 @@ def signalled(turn: Turn, kinds: tuple[str, ...], how: signal.Signals) -> Iterat
         for kind in order:
             if candidates := [process for process in processes if kind_of(process) == kind]:
                 process = candidates[int(position * len(candidates))]
-                pidfd = os.pidfd_open(process.pid)
-                signal.pidfd_send_signal(pidfd, how)
+                pidfd = pidfds.open_process(process.pid)
+                pidfds.send_signal(pidfd, how)
                 chosen.append((process, pidfd))
                 return None
         return f"{machine} has no server"
@@ -133,7 +134,7 @@ def stop_application(turn: Turn) -> None:
         if process.name == "python3" and "shop_" in process.command and "shop_tasks.py" not in process.command:
             require(5, has_ended(pidfd, HUNG_INSTANCE_S), f"{disturbance.text}, and is not replaced")
         elif not has_ended(pidfd, turn.chance.choice(DURATIONS_S)):
-            signal.pidfd_send_signal(pidfd, signal.SIGCONT)
+            pidfds.send_signal(pidfd, signal.SIGCONT)
 
 
 def turn_off(text: str, how: Callable[[Machine], None], turn: Turn) -> None:

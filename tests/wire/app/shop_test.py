@@ -21,6 +21,7 @@ from collections.abc import Iterator
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / "lib"))
 import browser  # noqa: E402
+import pidfds  # noqa: E402
 import rig  # noqa: E402
 from console_visitor import Content, Visitor  # noqa: E402
 from rig import check, wait_until  # noqa: E402
@@ -105,7 +106,7 @@ def processes():
         for one in service["instances"]:
             with contextlib.suppress(ProcessLookupError):
                 if one["alive"] and one["pid"]:
-                    handles[f"{one['pid']} of {service['name']}"] = os.pidfd_open(one["pid"])
+                    handles[f"{one['pid']} of {service['name']}"] = pidfds.open_process(one["pid"])
     return handles
 
 

@@ -17,6 +17,7 @@ import sys
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / "lib"))
 import images  # noqa: E402
 import machines  # noqa: E402
+import pidfds  # noqa: E402
 import released  # noqa: E402
 import rig  # noqa: E402
 from fleet_rig import AT_ONCE, Fleet  # noqa: E402
@@ -53,8 +54,8 @@ def server_pid() -> int:
 
 def stop_server() -> None:
     """Waits for all threads, because the main thread may end while another still holds the lock of the data directory."""
-    handle = os.pidfd_open(server_pid())
-    signal.pidfd_send_signal(handle, signal.SIGKILL)
+    handle = pidfds.open_process(server_pid())
+    pidfds.send_signal(handle, signal.SIGKILL)
     check(select.select([handle], [], [], 30)[0], "the server does not end")
     os.close(handle)
 

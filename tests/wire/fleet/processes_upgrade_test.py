@@ -14,6 +14,7 @@ import sys
 from collections.abc import Iterator
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / "lib"))
+import pidfds  # noqa: E402
 import released  # noqa: E402
 import rig  # noqa: E402
 from fleet_rig import Fleet  # noqa: E402
@@ -65,8 +66,8 @@ class Site:
         return found
 
     def stop_server(self) -> None:
-        handle = os.pidfd_open(int((self.node.directory / "flotilla.pid").read_text()))
-        signal.pidfd_send_signal(handle, signal.SIGTERM)
+        handle = pidfds.open_process(int((self.node.directory / "flotilla.pid").read_text()))
+        pidfds.send_signal(handle, signal.SIGTERM)
         check(select.select([handle], [], [], 60)[0], "the server does not end")
         os.close(handle)
 

@@ -9,6 +9,7 @@ import sys
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / "lib"))
 import child  # noqa: E402
 import hang  # noqa: E402
+import pidfds  # noqa: E402
 from fleet_rig import Fleet, has_ended  # noqa: E402
 from rig import check, run_cases, wait_until  # noqa: E402
 
@@ -18,7 +19,7 @@ SYS_PIDFD_GETFD = 438
 def copy_signalfd(pid: int) -> int:
     """Returns -1 without the permission to debug the process."""
     number = next(int(link.name) for link in pathlib.Path(f"/proc/{pid}/fd").iterdir() if "signalfd" in os.path.realpath(link))
-    return int(hang.LIBC.syscall(SYS_PIDFD_GETFD, os.pidfd_open(pid), number, 0))
+    return int(hang.LIBC.syscall(SYS_PIDFD_GETFD, pidfds.open_process(pid), number, 0))
 
 
 def a_hung_shim_restarts_and_keeps_its_instance() -> str | None:

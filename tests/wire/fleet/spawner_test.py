@@ -7,6 +7,7 @@ import signal
 import sys
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / "lib"))
+import pidfds  # noqa: E402
 from fleet_rig import Fleet, has_ended  # noqa: E402
 from rig import Node, ask, check, run_cases, wait_until  # noqa: E402
 
@@ -61,7 +62,7 @@ def the_spawner_is_handed_over_and_its_loss_is_reported():
         spawner = field(field(first, "PPid"), "PPid")
         check(field(spawner, "PPid") == node.process.pid, "its shim is not of the server's spawner")
         lacks_nothing = "fleet_limited" not in node.log()  # in a container root may
-        handle = os.pidfd_open(spawner)
+        handle = pidfds.open_process(spawner)
 
         upgrade(fleet, node)
         second = start(fleet, "second", user="daemon")
@@ -69,7 +70,7 @@ def the_spawner_is_handed_over_and_its_loss_is_reported():
         fleet.deploy("greedy", run="sleep 999", listen="none", user="root")
         fleet.wait("greedy", "root is refused", lambda service: "--run-as root" in str(service))
 
-        signal.pidfd_send_signal(handle, signal.SIGKILL)
+        pidfds.send_signal(handle, signal.SIGKILL)
         wait_until("the spawner ends", lambda: has_ended(spawner))
         third = start(fleet, "third", user="daemon")
         check(field(third, "Uid") == DAEMON, "the spare has not become a root spawner")
