@@ -8,4 +8,5 @@ rows = [
   {'layer': 'control', 'names': ['health'], 'with': node_rigs, 'backends': node_backends, 'timeout': 600},
   {'layer': 'control', 'names': ['list_reads']},
   {'layer': 'serve', 'names': ['eureka_view']},
+  {'layer': 'serve', 'names': ['dns_caller'], 'with': node_rigs, 'backends': node_backends},
 ]

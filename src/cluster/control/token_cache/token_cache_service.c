@@ -296,11 +296,15 @@ bool service_cache_is_pending(const struct service_cache *cache)
     return cache != NULL && is_pending(cache);
 }
 
+static bool enforces_isolation(const struct service_cache *cache)
+{
+    return cache->has_isolated || atomic_load(&published.has_started_isolated);
+}
+
 /* False if the identities of services only serve to predict denials. */
 static bool enforces_identities(struct node_edge *edge, const struct service_cache *cache)
 {
-    return cache->has_isolated || atomic_load(&published.has_started_isolated) ||
-           access_is_on(token_cache_table_unconfirmed(edge));
+    return enforces_isolation(cache) || access_is_on(token_cache_table_unconfirmed(edge));
 }
 
 bool token_cache_services_are_pending(struct node_edge *edge)
@@ -308,6 +312,12 @@ bool token_cache_services_are_pending(struct node_edge *edge)
     const struct service_cache *cache = token_cache_services(edge);
     return cache != NULL && (cache->version == 0 || enforces_identities(edge, cache)) &&
            is_pending(cache);
+}
+
+bool token_cache_isolation_is_pending(struct node_edge *edge)
+{
+    const struct service_cache *cache = token_cache_services(edge);
+    return cache != NULL && (cache->version == 0 || enforces_isolation(cache)) && is_pending(cache);
 }
 
 static void on_wait_timer(struct loop_timer *timer)

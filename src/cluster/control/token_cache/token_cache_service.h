@@ -45,8 +45,10 @@ void token_cache_record_lookup(struct node_edge *edge, const struct conn *conn,
  * that runs already, as just after a start of the server or of an instance. A client that is not
  * recognized should then wait. */
 bool token_cache_services_are_pending(struct node_edge *edge);
+/* Likewise, for a frontend that uses the directory only to isolate projects. */
+bool token_cache_isolation_is_pending(struct node_edge *edge);
 /* Calls `wait->done` with ERR_OK once the directory is no longer pending, within a few seconds.
- * Call it only if token_cache_services_are_pending, and cancel it with token_cache_cancel_wait.
+ * Call it only while the directory is pending, and cancel it with token_cache_cancel_wait.
  * token_cache_catch_up_with_leader includes this wait. */
 void token_cache_await_services(struct node_edge *edge, struct token_cache_catch_up_wait *wait);
 

@@ -87,6 +87,7 @@ static void stop_dns_on_thread(void *self)
 {
     struct dns_thread_state *edge = self;
     token_cache_cancel_wait(&edge->tokens);
+    dns_unknown_callers_abort(edge);
     dns_lookups_abort(edge);
     dns_conns_close(edge);
     if (edge->has_udp) {
@@ -177,6 +178,8 @@ static void start_dns_on_thread(void *self)
     edge->totals = rate_limit_table_new(LIMIT_WAYS);
     edge->picked = mem_resize(NULL, DNS_PICKED_MAX * sizeof(*edge->picked));
     list_init(&edge->tokens.link);
+    list_init(&edge->directory.link);
+    list_init(&edge->unknown_callers);
     list_init(&edge->conns);
     list_init(&edge->lookups);
     buf_init(&edge->chosen, CHOSEN_BYTES);

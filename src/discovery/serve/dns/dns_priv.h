@@ -20,8 +20,10 @@ enum {
     /* Maximum SRV records in one response; more than fit in any DNS message. */
     DNS_PICKED_MAX = 4096,
     DNS_CACHE_BYTES = 4 * 1024 * 1024,
-    DNS_LOOKUPS_MAX = 256,  /* maximum concurrent recursor lookups per edge thread */
-    DNS_WAITERS_MAX = 1024, /* maximum queries waiting for recursor lookups per edge thread */
+    DNS_LOOKUPS_MAX = 256, /* maximum concurrent recursor lookups per edge thread */
+    /* Maximum queries per edge thread that wait for recursor lookups, and as many again that wait
+     * for the directory of instances. */
+    DNS_WAITERS_MAX = 1024,
     DNS_TRUNCATION_SLOTS = 16
 };
 
@@ -90,6 +92,10 @@ struct dns_thread_state {
     size_t conn_bytes; /* total size of the connections' buffers */
     uint8_t *message;  /* scratch buffer for building a TCP response */
 
+    struct token_cache_catch_up_wait directory;
+    struct list unknown_callers; /* the queries that wait for `directory` */
+    uint32_t unknown_caller_count;
+
     struct dns_lru cache;
     struct list lookups;
     uint32_t lookup_count;
@@ -155,16 +161,26 @@ void dns_on_accept(struct tcp_listener *listener, int fd);
 uint8_t *dns_conn_response_buffer(struct dns_conn *conn);
 void dns_conn_send(struct dns_conn *conn, size_t len);
 /* dns_conn_add_pending_query and dns_conn_end_pending_query count the connection's queries that are
- * waiting for a recursor. The connection is not freed while any query is waiting. */
+ * waiting for a recursor or the directory. The connection is not freed while any is waiting. */
 void dns_conn_add_pending_query(struct dns_conn *conn);
 void dns_conn_end_pending_query(struct dns_conn *conn);
 void dns_conns_close(struct dns_thread_state *edge);
 
-/* ---- responses: dns_response.c, dns_records.c ------------------------------------------------ */
+/* ---- senders: dns_caller.c ------------------------------------------------------------------- */
 
 /* Responds to a query, now or later. `code` is the result of parsing `message`. Must be called from
  * the callback of dns_zone_with_snapshot. */
 void dns_respond(struct dns_request *request, struct bytes message, enum dnsmsg_rcode code);
+/* Returns the isolated service on this node that has sent the query, or NULL. */
+const struct access_holder *dns_find_calling_service(const struct dns_request *request);
+/* Responds with SERVFAIL to the queries that are waiting for the directory of instances. */
+void dns_unknown_callers_abort(struct dns_thread_state *edge);
+
+/* ---- responses: dns_response.c, dns_records.c ------------------------------------------------ */
+
+/* Like dns_respond, but uses the directory of instances as it is. */
+void dns_respond_without_waiting(struct dns_request *request, struct bytes message,
+                                 enum dnsmsg_rcode code);
 /* Returns why a query is malformed or unsupported, or DNS_ANSWERED if it is neither. */
 enum dns_outcome dns_validate_query(const struct dnsmsg_query *query, enum dnsmsg_rcode code);
 /* Sends a response that reports `outcome` and contains no records. */

@@ -213,18 +213,6 @@ static enum dns_outcome authorize_request(const struct dns_request *request,
     return DNS_ANSWERED;
 }
 
-static const struct access_holder *find_calling_service(const struct dns_request *request)
-{
-    const struct dns_thread_state *edge = request->edge;
-    struct net_addr peer = request->path.peer;
-    struct net_addr here =
-        net_addr_with_port(request->path.local.len > 0 ? &request->path.local : &edge->cfg->addr,
-                           net_addr_port(&edge->cfg->addr));
-    net_addr_unmap(&peer);
-    net_addr_unmap(&here);
-    return token_cache_service_of_sender(edge->node, &peer, &here, request->conn == NULL);
-}
-
 /* Handles a name that this zone cannot resolve: forwards the query to a recursor if that is
  * allowed, and otherwise responds immediately. */
 static void forward_or_reject(struct dns_response_builder *reply,
@@ -326,7 +314,7 @@ static bool resolve_current_name(struct dns_response_builder *reply)
         return true;
     }
     if (subject.kind != DNS_FOREIGN) {
-        reply->service = find_calling_service(request);
+        reply->service = dns_find_calling_service(request);
     }
     predict_denial(reply, &subject);
     size_t count = reply->w.counts[DNSMSG_ANSWER];
@@ -367,7 +355,8 @@ enum dns_outcome dns_validate_query(const struct dnsmsg_query *query, enum dnsms
     return is_built ? DNS_ANSWERED : DNS_NOT_IMPLEMENTED;
 }
 
-void dns_respond(struct dns_request *request, struct bytes message, enum dnsmsg_rcode code)
+void dns_respond_without_waiting(struct dns_request *request, struct bytes message,
+                                 enum dnsmsg_rcode code)
 {
     struct dns_thread_state *edge = request->edge;
     struct dns_response_builder reply;

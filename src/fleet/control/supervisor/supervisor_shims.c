@@ -182,7 +182,7 @@ static void on_identities_timer(struct loop_timer *timer)
     const clk_ns began = loop_thread_cpu_time();
     const enum err err = node_peek(s->controller.edge, 0, publish_identities, s);
     /* The pause grows with the cluster, so that this takes a bounded share of the thread. It
-     * does not grow with the machine's load, because DNS and the gateway do not wait for it. */
+     * does not grow with the machine's load, because unrecognized clients wait for it. */
     const clk_ns pause =
         min_u64(IDENTITIES_PAUSE_FACTOR * (loop_thread_cpu_time() - began), CLK_MS(500));
     s->identities_at =

@@ -29,6 +29,12 @@ bool gw_auth_admits_certificate(struct gw_exchange *ex, const struct auth_policy
  * is waiting. */
 bool gw_auth_verify_request(struct gw_exchange *ex, const struct http1_head *head,
                             const uint8_t *data);
+/* Makes a request for a service by name wait, once, if its client may be an isolated instance that
+ * is not recognized yet. Returns true if the request is waiting or was rejected. */
+bool gw_auth_awaits_caller(struct gw_exchange *ex, const struct http1_head *head,
+                           const uint8_t *data);
+/* Routes the requests again that are waiting in gw_auth_awaits_caller. */
+void gw_auth_resume_callers(struct gateway_edge *edge);
 /* Releases the identity of an exchange that ends, and cancels its wait. */
 void gw_auth_leave(struct gw_exchange *ex);
 

@@ -38,7 +38,6 @@ struct gw_auth_thread_state {
     struct url_fetcher *fetcher;       /* for the issuers */
     struct http_client client;         /* for forward auth */
     struct gw_bcrypt_queue *passwords; /* NULL until the first bcrypt check */
-    size_t waits;
     size_t calls; /* forward auth requests in progress, including canceled ones */
     bool closing;
 };
@@ -55,7 +54,7 @@ struct gw_auth_request {
 
 /* A waiting request, with a copy of its head. */
 struct gw_auth_waiter {
-    struct list link;               /* in the queue of an issuer or of bcrypt */
+    struct list link;               /* in the queue of an issuer, of bcrypt or of unknown callers */
     struct gw_auth_request request; /* points into this struct and into the exchange's table */
     struct http1_head head;
     struct buf bytes;

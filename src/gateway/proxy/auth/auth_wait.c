@@ -34,7 +34,7 @@ struct gw_auth_waiter *gw_auth_wait_begin(const struct gw_auth_request *request)
     const size_t head_len = request->head->head_len;
     struct gw_auth_waiter *wait = mem_alloc(sizeof(*wait));
     buf_init(&wait->bytes, head_len + ex->path.len);
-    if (edge->auth->waits >= GW_AUTH_WAITS_MAX ||
+    if (edge->auth_waits >= GW_AUTH_WAITS_MAX ||
         gw_hold(edge, &wait->bytes, bytes_of(request->data, head_len)) != ERR_OK ||
         gw_hold(edge, &wait->bytes, ex->path) != ERR_OK) {
         free_wait(edge, wait);
@@ -56,7 +56,7 @@ struct gw_auth_waiter *gw_auth_wait_begin(const struct gw_auth_request *request)
     ex->path = bytes_from(buf_bytes(&wait->bytes), head_len);
     ex->none_match = (struct bytes){NULL, 0};
     ex->auth_wait = wait;
-    edge->auth->waits++;
+    edge->auth_waits++;
     return wait;
 }
 
@@ -65,7 +65,7 @@ static void end_wait(struct gw_auth_waiter *wait)
     struct gw_exchange *ex = wait->request.ex;
     list_remove(&wait->link);
     ex->auth_wait = NULL;
-    ex->edge->auth->waits--;
+    ex->edge->auth_waits--;
 }
 
 void gw_auth_wait_resume(struct gw_auth_waiter *wait)
@@ -76,6 +76,36 @@ void gw_auth_wait_resume(struct gw_auth_waiter *wait)
     gw_downstream_wake(ex->downstream);
     gw_exchange_route_again(ex, &wait->head, wait->bytes.data);
     free_wait(edge, wait);
+}
+
+bool gw_auth_awaits_caller(struct gw_exchange *ex, const struct http1_head *head,
+                           const uint8_t *data)
+{
+    const struct gateway_call_check *check = &ex->edge->call_check;
+    if (check->must_wait == NULL || ex->awaited_caller ||
+        !check->must_wait(check->self, ex->downstream->peer->conn)) {
+        return false;
+    }
+    ex->awaited_caller = true;
+    struct gw_auth_waiter *wait =
+        gw_auth_wait_begin(&(struct gw_auth_request){.ex = ex, .head = head, .data = data});
+    if (wait != NULL) {
+        list_push_back(&ex->edge->unknown_callers, &wait->link);
+    }
+    return true;
+}
+
+void gw_auth_resume_callers(struct gateway_edge *edge)
+{
+    /* The next request on a resumed connection may have to wait for a later call. */
+    struct list due;
+    list_init(&due);
+    for (struct list *link; (link = list_pop_front(&edge->unknown_callers)) != NULL;) {
+        list_push_back(&due, link);
+    }
+    LIST_DRAIN (struct gw_auth_waiter, wait, &due, link) {
+        gw_auth_wait_resume(wait);
+    }
 }
 
 void gw_auth_leave(struct gw_exchange *ex)

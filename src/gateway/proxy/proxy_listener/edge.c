@@ -77,6 +77,7 @@ struct gateway_edge *gateway_edge_new(const struct gateway_edge_cfg *cfg)
     edge->edges = cfg->edges > 0 ? cfg->edges : 1;
     edge->learning = cfg->learning;
     edge->seed = (struct hash_seed){rnd_u64(loop_rnd(cfg->loop)), rnd_u64(loop_rnd(cfg->loop))};
+    list_init(&edge->unknown_callers);
     list_init(&edge->clients);
     list_init(&edge->ports);
     list_init(&edge->upstreams);

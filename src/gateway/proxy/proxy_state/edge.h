@@ -75,6 +75,9 @@ struct gateway_trusted_peers {
 /* Decides whether the client on `conn`, which may address services by name, may call `service`. */
 struct gateway_call_check {
     bool (*allows)(void *self, const struct conn *conn, struct bytes service); /* NULL allows all */
+    /* Returns true if `allows` may not recognize the client yet. The request then waits until the
+     * next call of gw_auth_resume_callers. NULL only if `allows` is. */
+    bool (*must_wait)(void *self, const struct conn *conn);
     void *self;
 };
 

@@ -196,6 +196,7 @@ struct gw_exchange {
     bool multiplexed;      /* this attempt uses HTTP/2 */
     bool verdict_due;      /* the breakers get this attempt's result when the call ends */
     bool awaited_keys;     /* the request has waited for the keys of a token's issuer */
+    bool awaited_caller;   /* the request has waited for the client to be recognized */
     bool rate_taken;       /* the request has been counted against the route's rate limit */
     bool guard_rate_taken; /* the same for the rate limit of `guard` */
     bool awaits_probe;     /* GW_PAUSING: `endpoint` is chosen, but is being probed */

@@ -86,8 +86,10 @@ struct gateway_edge {
     bool needs_certificates; /* see struct gateway_trusted_peers */
     struct bytes naming_path;
     struct gateway_call_check call_check;
-    uint32_t edges;         /* number of edge threads on the node */
-    struct http1_head head; /* scratch space for heads that arrive in one piece, as most do */
+    struct list unknown_callers; /* each struct gw_auth_waiter that waits for `call_check` */
+    size_t auth_waits;           /* number of all struct gw_auth_waiter */
+    uint32_t edges;              /* number of edge threads on the node */
+    struct http1_head head;      /* scratch space for heads that arrive in one piece, as most do */
     uint8_t path[HTTP1_START_LINE_MAX]; /* scratch space for normalizing a request's path */
     struct gw_table *table;
     const struct auth_set *auth_set;   /* the authentication policies of `table` */

@@ -461,9 +461,12 @@ bool gw_route(struct gw_exchange *ex, const struct http1_head *head, const uint8
     if (http1_head_has(head, HTTP1_HEADER_X_FORWARDED_PROTO) && !peer->trusted && !peer->ends_tls) {
         follow_claimed_proto(ex, &asked, &decision);
     }
-    hide_forbidden_service(ex, &asked, &decision);
     ex->table = ex->edge->table;
     ex->table->refs++;
+    if (decision.service != NULL && gw_auth_awaits_caller(ex, head, data)) {
+        return false;
+    }
+    hide_forbidden_service(ex, &asked, &decision);
     if (decision.by == GW_BY_ROUTE) {
         return follow_route(ex, &asked, &decision.match);
     }

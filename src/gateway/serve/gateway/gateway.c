@@ -6,6 +6,7 @@
 
 #include "access/access_isolation.h"
 #include "access_log/log_file.h"
+#include "auth/auth.h"
 #include "gateway/gateway_anomalies.h"
 #include "gateway/gateway_mount.h"
 #include "mem/mem.h"
@@ -55,10 +56,31 @@ static void reread_services(struct deployment_follower *follower)
 }
 
 /* Isolation does not concern a client that is not a deployed service. */
-static bool may_call_service(void *edge, const struct conn *conn, struct bytes service)
+static bool may_call_service(void *self, const struct conn *conn, struct bytes service)
 {
-    return !access_isolation_denies_call(token_cache_service_for_isolation(edge, conn, NULL),
+    const struct gateway_mount *mount = self;
+    return !access_isolation_denies_call(token_cache_service_for_isolation(mount->edge, conn, NULL),
                                          service);
+}
+
+static void on_callers_known(struct token_cache_catch_up_wait *wait, enum err err)
+{
+    (void)err;
+    gw_auth_resume_callers(CONTAINER_OF(wait, struct gateway_mount, callers)->proxy);
+}
+
+/* An isolated instance that the directory lacks would otherwise pass as an ordinary client. */
+static bool must_await_caller(void *self, const struct conn *conn)
+{
+    struct gateway_mount *mount = self;
+    if (mount->left || !token_cache_isolation_is_pending(mount->edge) ||
+        token_cache_service_of_connection(mount->edge, conn) != NULL) {
+        return false;
+    }
+    if (!list_linked(&mount->callers.link)) {
+        token_cache_await_services(mount->edge, &mount->callers);
+    }
+    return true;
 }
 
 static void count_missing_services(struct loop_timer *timer)
@@ -82,11 +104,13 @@ static void start_edge(void *self)
         .peers = gateway->cfg.peers,
         .is_public = gateway->cfg.is_public,
         .naming_path = gateway->cfg.naming_path,
-        .call_check = {may_call_service, mount->edge},
+        .call_check = {may_call_service, must_await_caller, mount},
         .trust =
             gateway->cfg.trust == NULL ? NULL : gateway->cfg.trust[node_edge_number(mount->edge)],
         .edges = gateway->count,
         .learning = true};
+    mount->callers.done = on_callers_known;
+    list_init(&mount->callers.link);
     mount->proxy = gateway_edge_new(&cfg);
     mount->proxy->readiness = &gateway->readiness;
     if (cfg.number == 0) {
@@ -177,6 +201,8 @@ static void leave_node(struct gateway_mount *mount)
     gateway_feed_close(mount);
     loop_timer_cancel(mount->proxy->loop, &mount->readiness_timer);
     gateway_tables_leave(mount);
+    token_cache_cancel_wait(&mount->callers);
+    gw_auth_resume_callers(mount->proxy);
     mount->gateway->cfg.deployments.leave(&mount->deployments);
     gateway_talk_stop(mount);
 }

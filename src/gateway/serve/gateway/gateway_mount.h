@@ -12,6 +12,7 @@
 #include "loop/loop.h"
 #include "node/node.h"
 #include "problem_monitor/problem_monitor.h"
+#include "token_cache/token_cache.h"
 #include "web/web.h"
 
 struct json_out;
@@ -40,6 +41,7 @@ struct gateway_mount {
     clk_ns heard;
     struct loop_timer await; /* timer used by gateway_await_held */
     struct loop_timer readiness_timer;
+    struct token_cache_catch_up_wait callers; /* linked while requests wait for the directory */
     struct deployment_follower deployments;
     /* State for receiving calls between services; see gateway_calls.c. */
     struct loop_watch call_watch;

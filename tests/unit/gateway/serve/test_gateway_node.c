@@ -3,6 +3,7 @@
 #include "fleet_gateway/fleet_gateway.h"
 #include "gateway/gateway.h"
 #include "gateway_file/doc_traffic.h"
+#include "isolated_caller.h"
 #include "loop_test.h"
 #include "mem/mem.h"
 #include "metrics/metrics.h"
@@ -215,7 +216,7 @@ static void wait_status(int status, const char *reason)
 
 /* --- the world --- */
 
-static void start_node(void)
+static void start_node(uint32_t edges)
 {
     struct node_cfg cfg = {.machine = &APP_MACHINE,
                            .id = 1,
@@ -223,7 +224,7 @@ static void start_node(void)
                            .http_addr = "127.0.0.1:8500",
                            .datacenter = "dc1",
                            .peer_count = 1,
-                           .edge_count = EDGES,
+                           .edge_count = edges,
                            .loop_backend = (int)test_backend(),
                            TEST_NODE_HOOKS,
                            .wal_segment_bytes = 16u * 1024 * 1024};
@@ -238,7 +239,7 @@ static void start_node(void)
     world.cluster.nodes[0] = world.node;
 }
 
-static void world_open(void)
+static void world_open(uint32_t edges)
 {
     memset(&world, 0, sizeof(world));
     test_cluster_init(&world.cluster, 1);
@@ -249,7 +250,7 @@ static void world_open(void)
     assert_int_equal(bind(world.origin, &any.sa.any, any.len), 0);
     assert_int_equal(listen(world.origin, 64), 0);
     assert_int_equal(net_local_addr(world.origin, &world.origin_addr), ERR_OK);
-    start_node();
+    start_node(edges);
     assert_int_equal(load_report_start(world.node, NULL, &world.gauges), ERR_OK);
     const struct gateway_cfg cfg = {.addr = net_addr_with_port(&any, test_port()),
                                     .log_fd = -1,
@@ -280,7 +281,7 @@ static void world_close(void)
 static void the_tables_follow_the_registry_and_the_routes(void **state)
 {
     (void)state;
-    world_open();
+    world_open(EDGES);
     pid_t origin = start_origin();
     wait_status(404, "no_route");
     put_route("/*", "web");
@@ -311,7 +312,7 @@ static void the_tables_follow_the_registry_and_the_routes(void **state)
 static void a_port_in_use_is_named_and_leaves_nothing(void **state)
 {
     (void)state;
-    world_open();
+    world_open(EDGES);
     const struct gateway_cfg cfg = {.addr = gateway_addr(world.gateway),
                                     .log_fd = -1,
                                     .deployments = fleet_gateway_source(world.gauges)};
@@ -329,7 +330,7 @@ static void a_port_in_use_is_named_and_leaves_nothing(void **state)
 static void the_metrics_are_those_of_every_edge(void **state)
 {
     (void)state;
-    world_open();
+    world_open(EDGES);
     wait_status(404, "no_route");
     struct buf text;
     buf_init(&text, 1024u * 1024);
@@ -348,6 +349,29 @@ static void the_metrics_are_those_of_every_edge(void **state)
     world_close();
 }
 
+static void a_call_by_name_waits_until_its_isolated_caller_is_recognized(void **state)
+{
+    static const char call[] = "GET /x HTTP/1.1\r\nHost: g.example\r\nX-Service: web\r\n\r\n";
+    (void)state;
+    uint8_t response[4096];
+    world_open(1);
+    const pid_t origin = start_origin();
+    test_on_edge(world.node, caller_open_token_cache, node_edge_at(world.node, 0));
+    caller_publish_directory(false);
+    put_route("/*", "web");
+    register_instance("127.0.0.1", REGISTRY_PASSING);
+    wait_status(200, ""); /* a route does not wait */
+    const int fd = caller_connect(gateway_addr(world.gateway), SOCK_STREAM);
+    assert_int_equal(send(fd, call, sizeof(call) - 1, MSG_NOSIGNAL), sizeof(call) - 1);
+    caller_assert_waits(world.node, fd);
+    caller_publish_directory(true);
+    assert_true(bytes_has_prefix(caller_receive(fd, response, sizeof(response)),
+                                 BYTES_LITERAL("HTTP/1.1 404")));
+    test_on_edge(world.node, caller_close_token_cache, node_edge_at(world.node, 0));
+    assert_int_equal(kill(origin, SIGKILL), 0);
+    world_close();
+}
+
 int main(void)
 {
     test_skip_without_backend();
@@ -355,6 +379,7 @@ int main(void)
         cmocka_unit_test(the_tables_follow_the_registry_and_the_routes),
         cmocka_unit_test(a_port_in_use_is_named_and_leaves_nothing),
         cmocka_unit_test(the_metrics_are_those_of_every_edge),
+        cmocka_unit_test(a_call_by_name_waits_until_its_isolated_caller_is_recognized),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

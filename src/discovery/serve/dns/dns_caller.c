@@ -1,0 +1,95 @@
+/* Recognizes the deployed service that has sent a query, because names depend on its project.
+ *
+ * Just after the start of an instance or of the server, the directory of instances may lack an
+ * isolated instance. A query from an unrecognized sender then waits for the directory (ADR 0149). */
+#include "dns/dns_priv.h"
+
+#include "mem/mem.h"
+#include "token_cache/token_cache_service.h"
+
+struct query_awaiting_directory {
+    struct list link;
+    struct dns_request request;
+    enum dnsmsg_rcode code;
+    struct buf message;
+};
+
+const struct access_holder *dns_find_calling_service(const struct dns_request *request)
+{
+    const struct dns_thread_state *edge = request->edge;
+    struct net_addr peer = request->path.peer;
+    struct net_addr here =
+        net_addr_with_port(request->path.local.len > 0 ? &request->path.local : &edge->cfg->addr,
+                           net_addr_port(&edge->cfg->addr));
+    net_addr_unmap(&peer);
+    net_addr_unmap(&here);
+    return token_cache_service_of_sender(edge->node, &peer, &here, request->conn == NULL);
+}
+
+static void free_query(struct query_awaiting_directory *query)
+{
+    if (query->request.conn != NULL) {
+        dns_conn_end_pending_query(query->request.conn);
+    }
+    query->request.edge->unknown_caller_count--;
+    buf_done(&query->message);
+    mem_free(query);
+}
+
+static void respond_to_unknown_callers(void *self)
+{
+    struct dns_thread_state *edge = self;
+    LIST_DRAIN (struct query_awaiting_directory, query, &edge->unknown_callers, link) {
+        dns_respond_without_waiting(&query->request, buf_bytes(&query->message), query->code);
+        free_query(query);
+    }
+}
+
+static void on_directory_complete(struct token_cache_catch_up_wait *wait, enum err err)
+{
+    (void)err;
+    struct dns_thread_state *edge = CONTAINER_OF(wait, struct dns_thread_state, directory);
+    dns_zone_with_snapshot(&edge->zone, respond_to_unknown_callers, edge);
+}
+
+static void await_directory(const struct dns_request *request, struct bytes message,
+                            enum dnsmsg_rcode code)
+{
+    struct dns_thread_state *edge = request->edge;
+    struct query_awaiting_directory *query = mem_alloc(sizeof(*query));
+    query->request = *request;
+    query->code = code;
+    buf_init(&query->message, message.len);
+    CHECK_OK(buf_append(&query->message, message));
+    list_push_back(&edge->unknown_callers, &query->link);
+    edge->unknown_caller_count++;
+    if (request->conn != NULL) {
+        dns_conn_add_pending_query(request->conn);
+    }
+    if (!list_linked(&edge->directory.link)) {
+        edge->directory.done = on_directory_complete;
+        token_cache_await_services(edge->node, &edge->directory);
+    }
+}
+
+void dns_respond(struct dns_request *request, struct bytes message, enum dnsmsg_rcode code)
+{
+    /* An instance of this node has a trusted or a private address, and so may recurse. */
+    if (!request->may_recurse || !token_cache_isolation_is_pending(request->edge->node) ||
+        dns_find_calling_service(request) != NULL) {
+        dns_respond_without_waiting(request, message, code);
+    } else if (request->edge->unknown_caller_count == DNS_WAITERS_MAX) {
+        dns_respond_with_status_only(request, DNS_BUSY);
+    } else {
+        await_directory(request, message, code);
+    }
+}
+
+void dns_unknown_callers_abort(struct dns_thread_state *edge)
+{
+    token_cache_cancel_wait(&edge->directory);
+    LIST_DRAIN (struct query_awaiting_directory, query, &edge->unknown_callers, link) {
+        dns_respond_with_status_only(&query->request, DNS_NOT_READY);
+        free_query(query);
+    }
+}

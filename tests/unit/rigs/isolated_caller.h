@@ -1,0 +1,88 @@
+/* Lets a test's client be an isolated instance that the directory of instances lists late. */
+#ifndef ISOLATED_CALLER_H
+#define ISOLATED_CALLER_H
+
+#include "bytes/buf_local.h"
+#include "node_test.h"
+#include "test.h"
+#include "token_cache/token_cache_service.h"
+
+#include <poll.h>
+#include <sys/fsuid.h>
+#include <unistd.h>
+
+enum {
+    CALLER_UID_OF_ROOT = 65534, /* no instance is recognized by the user root */
+    CALLER_LOOP_TURNS = 100,    /* far more than an edge needs to accept and serve a request */
+    CALLER_DEADLINE_MS = 20000
+};
+
+static inline uid_t caller_uid(void)
+{
+    return geteuid() == 0 ? CALLER_UID_OF_ROOT : geteuid();
+}
+
+/* Returns a socket of the instance's user. */
+static inline int caller_connect(struct net_addr addr, int type)
+{
+    (void)setfsuid(caller_uid());
+    const int fd = socket(AF_INET, type | SOCK_CLOEXEC, 0);
+    (void)setfsuid(geteuid());
+    assert_int_equal(connect(fd, &addr.sa.any, addr.len), 0);
+    return fd;
+}
+
+/* Publishes a directory with the isolated service "blog". It is complete if it has the instance. */
+static inline void caller_publish_directory(bool has_instance)
+{
+    const struct access_member member = {.name = BYTES_LITERAL("blog"),
+                                         .short_name = BYTES_LITERAL("blog"),
+                                         .project = BYTES_LITERAL("blog"),
+                                         .is_isolated = true};
+    BUF_LOCAL(directory, SIZE_MAX);
+    struct writer w = writer_of(&directory);
+    service_directory_write_members(&w, (struct access_members){&member, 1});
+    if (has_instance) {
+        service_directory_write(&w, &(struct service_directory_entry){.hash = {1},
+                                                                      .service = member.name,
+                                                                      .origin.uid = caller_uid()});
+    }
+    token_cache_publish_services(buf_bytes(&directory),
+                                 has_instance ? 0 : loop_clock() + CLK_S(3600));
+}
+
+static inline void caller_do_nothing(void *self)
+{
+    (void)self;
+}
+
+static inline void caller_open_token_cache(void *edge)
+{
+    token_cache_open(edge);
+}
+
+static inline void caller_close_token_cache(void *edge)
+{
+    token_cache_close(edge);
+}
+
+/* Fails if the node's first edge responds on `fd`. */
+static inline void caller_assert_waits(struct node *node, int fd)
+{
+    for (int i = 0; i < CALLER_LOOP_TURNS; i++) {
+        test_on_edge(node, caller_do_nothing, NULL);
+    }
+    assert_int_equal(poll(&(struct pollfd){.fd = fd, .events = POLLIN}, 1, 0), 0);
+}
+
+/* Reads the beginning of the response, and closes the socket. */
+static inline struct bytes caller_receive(int fd, uint8_t *dest, size_t size)
+{
+    assert_int_equal(poll(&(struct pollfd){.fd = fd, .events = POLLIN}, 1, CALLER_DEADLINE_MS), 1);
+    const ssize_t len = recv(fd, dest, size, 0);
+    assert_true(len > 0);
+    assert_int_equal(close(fd), 0);
+    return bytes_of(dest, (size_t)len);
+}
+
+#endif
