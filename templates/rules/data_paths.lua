@@ -24,7 +24,7 @@ end
 -- Returns the code with each path that starts at the file's own directory in the form: __dirname "a/b.db"
 local function read_with_joined_paths(m, path)
   local code = re.has(path, [[\.(?:ya?ml|properties)$]]) and m:read_settings(path) or m:read(path)
-  code = re.replace(code, [[^[ \t]*(?://|#|\*|import |from ).*|.*require\(["'][./A-Za-z_]*\.db["'].*]], "")
+  code = re.replace(code, [=[^[ \t]*(?://|#|\*|import |from ).*|(?:\b(?:require|import)\(|} from )["'][^"']*["']]=], "")
   code = re.replace(code, [[(?:__dirname|__DIR__ *\.|__file__\)+(?:\.resolve\(\))?(?:\.parent)?|[bB](?:ase|ASE)_?(?:dir|DIR))[}]?]]
     .. [[(?:, *| *[+/]? *)["']?/?]], '__dirname "')
   for _ = 1, 3 do

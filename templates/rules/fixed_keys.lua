@@ -15,7 +15,7 @@ local ASSIGNS = [=[(?:["']?]? *(?:: *[&\w]+ *|string |\[]byte )?(?::=|=>|=|:)|["
 local UNQUOTED = [=[^[ \t]*(?:[\w.]*|(?:jwt|session|cookie|app)-)]=] .. NAME .. [=[ *[=:] *([\w!@+/][!-~]{2,})(?: +#.*| *)$]=]
 -- Templates, parts of expressions, masks, names of headers, settings and terms, algorithms, constants and paths.
 local NO_KEY = [[\$\{| \$[a-z]|^(?:X|Content)-[A-Z]|^(?:[$%{<]|\.\$| *[.+] |\[\**(?:REDACTED|redacted))|]]
-  .. [[^(?:[a-z]+\.(?:secret|key)|[a-z]+:[a-z]+Key|[HR]S\d+|true|false|null|[\w-]*/.*\.\w+)$]]
+  .. [[^(?:\*+|[a-z]+\.(?:secret|key)|[a-z]+:[a-z]+Key|[HR]S\d+|true|false|null|[\w-]*/.*\.\w+)$]]
 -- The calls that take a key, by the variable that the key gets.
 local CALLS = {
   { "SESSION_SECRET", [[(?:cookieParser|NewCookieStore|(?:cookie|memstore)\.NewStore|csrf\.Protect|securecookie\.New|]]
@@ -36,7 +36,8 @@ end
 
 local function ask(m, place, variable, chosen)
   local value = place.code:gsub("^b?[\"'`]", ""):gsub("[\"'`]$", "")
-  if re.has(value, NO_KEY) or keys.is_foreign(variable .. " " .. place.path) or place.line:find(place.code .. ".format(", 1, true)
+  local is_operand = re.has(place.line, re.quote(place.code) .. [[(?:\.format\(| +(?:not )?in | *[=!]=)]])
+  if re.has(value, NO_KEY) or keys.is_foreign(variable .. " " .. place.path) or is_operand
     or not value:find("[ -~]") then -- A value without ASCII is a word or a symbol for people.
     return
   end
@@ -72,7 +73,8 @@ local function variable_for(m, place, name)
   local is_key = re.has(variable, keys.KEY_NAME .. "|(?:CRYPT(?:ION)?|CIPHER|AES|FERNET)_KEY$|SECRET_(?:SESSION|COOKIE|JWT)$")
   local is_overridden = m.kind == "django" and variable == "SECRET_KEY" or m.spring and place.path:find("src/main/resources/")
   -- Such a name may also be that of an entry in a session, or of a variable.
-  local is_name = re.has(variable, "^(?:.*_)?(?:SESSION|COOKIE|TOKEN|CSRF|HASH)_?KEY$|ENV") and not re.has(place.nearby, "[sS]tore|[sS]ign")
+  local is_name = re.has(variable, keys.ENTRY_NAME .. "|ENV") and not re.has(place.nearby, "[sS]tore|[sS]ign")
+    or keys.is_entry_name(variable, place.code:sub(2, -2))
     or re.has(place.code, "^.[A-Z_]+_" .. variable:match("[^_]*$") .. ".$") and re.has(place.path:lower() .. place.nearby, "env|ENV")
   if is_key and place.extension == "py" and re.has(place.line, [[^ +\w+: ]]) and m.named:has(variable)
     and not keys.is_foreign(variable) then
@@ -89,7 +91,7 @@ end
 function fixed_keys.apply(m)
   local chosen, seen = {}, {}
   local function ask_once(place, variable)
-    if variable and not seen[place.name] and not re.has(m:read(place.path), "^// Code generated .* DO NOT EDIT") then
+    if variable and not seen[place.name] and not re.has(m:read(m.top .. place.path), "^// Code generated .* DO NOT EDIT") then
       seen[place.name] = true
       ask(m, place, variable, chosen)
     end

@@ -10,11 +10,20 @@ local keys = {}
 local OWN_WORDS = Set.new("ACCESS", "ADMIN", "APP", "AUTH", "BASE", "BETTER", "CONFIRM", "COOKIE", "CSRF", "DJANGO", "EMAIL", "FLASK",
   "FERNET", "FORGOT", "HASH", "JWT", "KEY", "MY", "NEXTAUTH", "PASSWORD", "PHRASE", "REFRESH", "RESET", "SALT", "SECRET", "SECURITY",
   "SERVER", "SESS", "SESSION", "SIGN", "SIGNING", "STRING", "SUPER", "SYMMETRIC", "TOKEN", "USER", "WTF")
-local FOREIGN = "client|consumer|oauth|oidc|openid|webhook|captcha|turnstile|api_?(?:key|secret)|aws|s3|minio|oss|cloudinary|google|"
-  .. "github|facebook|twitter|stripe|paypal|razorpay|twilio|qiniu|wechat|smtp|mail_|ldap|sentry|clerk|supabase|otp|totp|mfa"
+local FOREIGN = "client|consumer|oauth|oidc|openid|webhook|[ck]aptcha|turnstile|api_?(?:key|secret)|aws|s3|minio|oss|cloudinary|"
+  .. "google|github|facebook|twitter|stripe|paypal|razorpay|twilio|qiniu|wechat|smtp|mail_|ldap|sentry|clerk|supabase|otp|totp|mfa"
 
 keys.KEY_NAME = "SECRET(?:_?(?:KEY|STRING|PHRASE|TOKEN))?(?:_BASE)?$|(?:JWT|SESSION|COOKIE|SIGN|SIGNING|SYMMETRIC|TOKEN|CSRF|HASH)_?KEY$|"
   .. "FERNET_KEY$|_SALT$"
+
+-- A variable such as SESSION_KEY may also hold the name of an entry in a session or of a cookie.
+keys.ENTRY_NAME = "^(?:.*_)?(?:SESSION|COOKIE|TOKEN|CSRF|HASH)_?KEY$"
+
+-- True if the value of such a variable is an identifier of several words, none of which suggests a key.
+function keys.is_entry_name(variable, value)
+  return re.has(variable, keys.ENTRY_NAME) and re.has(value, "^_?[A-Za-z]+(?:[_-][A-Za-z]+|[a-z][A-Z][a-z]+)+$")
+    and not re.has(value:lower(), "secret|key|change|pass|random|sign")
+end
 
 -- True for a text that names another party, whose keys cannot be generated.
 function keys.is_foreign(name)
@@ -91,12 +100,13 @@ end
 local function list_spring_keys(m, names)
   for property, value in re.each(m.settings, "^([^=]*)=(.+)") do
     local variable = re.match(value, [[^\$\{([A-Z][A-Z\d_]*)[:}].*]])
+    local name = property:upper():gsub("%-", ""):gsub("%.", "_")
     local is_key = re.has(property:lower(), "(?:jwt|token|remember-?me|session|signing).*[.-]?key$|secret(?:[._-]?key)?$")
       and not re.has(property:lower(), "public|private|header|base64") and not keys.is_foreign(property)
     if variable and (is_key or keys.is_own_key(m, variable)) then
       names:add(variable)
-    elseif is_key and not value:find("^%$") and re.has(property, [[^[\w.-]+$]]) then
-      names:add((property:upper():gsub("%-", ""):gsub("%.", "_")))
+    elseif is_key and not value:find("^%$") and re.has(property, [[^[\w.-]+$]]) and not keys.is_entry_name(name, value) then
+      names:add(name)
     end
   end
 end
@@ -119,6 +129,9 @@ function keys.replace_own_keys(m)
     names:add(keys.is_own_key(m, name) and not is_switch and not keys.is_for_tests(m, name) and not m.provided:has(name) and name or nil)
     local is_turned_off = name:find("ADMIN") and data.get(m.declared and m.declared.variables, name) == ""
     m.required:add(m.kind ~= "image" and not is_turned_off and keys.is_login_password(m, name) and name or nil)
+    -- A cipher needs a key of a certain form, so the user replaces a published default.
+    local is_published = re.has(name, "(?:^|_)(?:ENC|ENCRYPT|ENCRYPTION|CIPHER|AES)_?KEY$") and re.has(m.defaults[name], ".")
+    m.required:add(is_published and not keys.is_foreign(name) and not keys.is_for_tests(m, name) and name or nil)
   end
   -- The documentation's example has a published value for the application's only login.
   for name in data.entries(m.examples[1] and m.examples[1].variables) do
@@ -192,8 +205,8 @@ function keys.warn_of_public_service(m)
   if re.has((m.release or "") .. " " .. (m.command or ""), [[\b(?:db:)?seed\b]]) then
     m:add_step("%s seeds its database: if that creates accounts, change their passwords before others find the site", m.name)
   end
-  for instruction, name in re.each(m.image and m.image.text, [[^(ARG|ENV) +([A-Z][A-Z\d_]*)[= ]["']?[^$"' ]+]]) do
-    if keys.is_confidential(name, m.image.variables[name]) and not m.env[name] and not re.has(name, "GPG|PGP|DUMMY") then
+  for instruction, name, value in re.each(m.image and m.image.text, [[^(ARG|ENV) +([A-Z][A-Z\d_]*)[= ]["']?([^$"' ]+)]]) do
+    if keys.is_confidential(name, m.image.variables[name] or value) and not m.env[name] and not re.has(name, "GPG|PGP|DUMMY") then
       m:add_step('%s sets %s to a value that anyone with the repository knows: give it another under "%s"', m.dockerfile, name,
         instruction == "ARG" and "build.args" or "env")
     end

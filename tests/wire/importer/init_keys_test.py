@@ -1,0 +1,48 @@
+#!/usr/bin/env python3
+"""Which texts flotilla init takes for keys and for data directories. init_keys_test.py PROGRAM [CASE...]."""
+
+import sys
+
+from init_declarations_test import DOCKERFILE, FLASK, HOME, Project, check, run_cases, spring
+
+EXPRESS = {"package.json": '{"scripts": {"start": "node app.js"}, "dependencies": {"express": "5"}}', "Dockerfile": DOCKERFILE}
+
+
+def flask(code: str) -> Project:
+    return Project({"requirements.txt": "flask", "app.py": FLASK + code})
+
+
+def a_mask_and_an_operand_are_no_keys() -> None:
+    project = flask('secret = "secret" in request.form\nshown.secret_key = "****"\n')
+    check("forge" not in project.report, project.report)
+
+
+def the_name_of_a_session_entry_is_no_key() -> None:
+    project = flask('# Read after the sign-up.\ndef sign_up(): pass\nSESSION_KEY = "_pending_user"\n')
+    check("forge" not in project.report, project.report)
+    flask('def sign_up(): pass\nSESSION_KEY = "change_me"\n').reports("app.py:4", "forge")
+    project = Project(spring("login.token.key=login_token\nlogin.session.key=a8f3c1\n"))
+    check("LOGIN_TOKEN_KEY" not in project.text and "LOGIN_SESSION_KEY" in project.text, project.text)
+
+
+def a_published_key_of_a_cipher_is_required() -> None:
+    project = Project({**EXPRESS, "app.js": "const key = process.env.ENCRYPTION_KEY || 'published';\n"})
+    project.reports("flotilla secret set shop/encryption-key")
+    project = Project({**EXPRESS, "app.js": "const key = process.env.ENCRYPTION_KEY || '';\n"})
+    check("secret:" not in project.text, project.text)
+
+
+def a_switch_of_an_earlier_stage_is_no_secret() -> None:
+    project = Project({"Dockerfile": "FROM node AS assets\nARG LIMIT_TOKEN_RATE=false\nARG SESSION_TOKEN=published\n" + DOCKERFILE})
+    check("LIMIT_TOKEN_RATE" not in project.report and "sets SESSION_TOKEN" in project.report, project.report)
+
+
+def an_imported_module_is_no_data_directory() -> None:
+    project = Project({**EXPRESS, "app.js": "const upload = require('./routes/upload');\nfs.mkdirSync('./data');\n"})
+    check(":/app/data" in project.text and "routes/upload" not in project.text, project.text)
+
+
+if __name__ == "__main__":
+    with HOME:
+        sys.exit(run_cases([a_mask_and_an_operand_are_no_keys, the_name_of_a_session_entry_is_no_key, a_published_key_of_a_cipher_is_required,
+                            a_switch_of_an_earlier_stage_is_no_secret, an_imported_module_is_no_data_directory]))
