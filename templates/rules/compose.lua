@@ -4,6 +4,7 @@ local compose_files = require("compose_files")
 local compose_proxies = require("compose_proxies")
 local data = require("data")
 local dockerfile_reader = require("dockerfile_reader")
+local documents = require("documents")
 local front_ends = require("front_ends")
 local host = require("host")
 local keys = require("keys")
@@ -277,12 +278,15 @@ local function take_variables(m, modules)
     local is_unknown, is_confidential = value:find(reader.UNKNOWN) ~= nil, keys.is_confidential(name, value)
     if m.kind ~= "image" and keys.is_own_key(m, name) or name == "APP_KEY" and m.framework == "Laravel" then
       m.own_keys:add(name)
+    elseif m.kind ~= "image" and value ~= "" and not is_for_own_server(modules, value) and documents.create_key(m, name) then
+      m.provided:add(name)
     elseif is_unknown and is_confidential and (m.kind == "image" or is_for_own_server(modules, value)) then
       keys.demand(m, name)
     elseif is_unknown and (value:find("://") or SERVER_OF[name] and not m.needs:has(SERVER_OF[name])) then
       keys.demand(m, name)
     elseif is_unknown or value == "" then
       m.mentioned:add(name)
+      m.required:add(value == reader.REQUIRED and name or nil)
     elseif not m.is_private and (variables.is_own_address(m, name, value) or is_local_address(name, value)) then
       m.address_variables:add(name)
       m.address_paths[name] = re.match(value, [[^https?://[^/]*(/[\w/.-]+)$]])
@@ -367,6 +371,10 @@ local function adapt_keys(m)
     end
   end
   service.labels = nil
+  if re.has(data.text(service, "image"), "^postgres(?::latest|:alpine)?$")
+    and re.has(data.flatten(service.volumes), "=/var/lib/postgresql/data$") then
+    service.image = service.image:find("alpine") and "postgres:17-alpine" or "postgres:17" -- Later images reject that mount.
+  end
   if m.kind ~= "image" and service.network_mode == "host" then
     service.network_mode = nil
     m:add_step("Compose runs %s in the host's network, which a container cannot share: check that it needs only its port", m.name)

@@ -139,17 +139,27 @@ function compose_databases.plan_clients(model, modules, server)
   return data.keys(rewrites)[1] and rewrites, "no variable of another service names it"
 end
 
--- An env_file that the server shares has the server's login under further names, which must not keep the old one.
--- If no variable names the server, they are removed, and databases.lua provides those that the service reads.
+-- A client may have the server's login under further names, which must not keep the old one. If they are from a shared
+-- env_file and no variable names the server, they are removed, and databases.lua provides those that the service reads.
 local function change_shared_login(server, service, changes)
   local env, is_named = service.environment, data.keys(changes)[1] ~= nil
   local pattern = ("^((?:DB|DATABASE|%s)_)[A-Z]+$"):format(server.program == "postgres" and "POSTGRES" or "MYSQL")
-  for _, name in ipairs(server.program ~= "redis" and service.env_file and data.keys(env) or {}) do
+  for _, name in ipairs(server.program ~= "redis" and data.keys(env) or {}) do
     local prefix, part = re.match(name, pattern), databases.part_of(name)
     if prefix and re.has(part, "^(?:name|user|password)$") and not changes[name] and not names_other_server(env, prefix, changes) then
       env[name] = nil
-      data.put(changes, name, is_named and databases.setting(server.program, part) or nil)
+      data.put(changes, name, (is_named or not service.env_file) and databases.setting(server.program, part) or nil)
     end
+  end
+end
+
+-- Gives a service the `changes` that `rewrite` has returned.
+function compose_databases.provide(m, server, changes)
+  for variable, value in data.entries(changes) do
+    if re.has(variable, "^(?:DB|REDIS)_HOST$") then
+      databases.provide(m, variable, server.program, "host")
+    end
+    m:provide(variable, value)
   end
 end
 
@@ -170,13 +180,10 @@ function compose_databases.replace_server(project, model, modules, server)
     databases.use(m, server.program)
     m.declared.database = server.program ~= "redis" and not data.keys(changes_of[m])[1] and server.program or m.declared.database
     change_shared_login(server, m.declared.service, changes_of[m])
-    for variable, value in data.entries(changes_of[m]) do
+    for variable in data.entries(changes_of[m]) do
       m.declared.service.environment[variable] = nil
-      if re.has(variable, "^(?:DB|REDIS)_HOST$") then
-        databases.provide(m, variable, server.program, "host")
-      end
-      m:provide(variable, value)
     end
+    compose_databases.provide(m, server, changes_of[m])
   end, function(m) return changes_of[m] end)
   return true
 end

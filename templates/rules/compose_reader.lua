@@ -12,6 +12,8 @@ local reader = {}
 
 -- Stands for the value of a variable that the repository does not set.
 reader.UNKNOWN = "\u{fffd}"
+-- Likewise for ${NAME:?}, without which Compose does not start.
+reader.REQUIRED = reader.UNKNOWN .. reader.UNKNOWN
 
 local BOOLEANS = "^(?:init|read_only|privileged|stdin_open|tty|internal|external|disable|nocopy|create_host_path|required)$"
 
@@ -218,13 +220,13 @@ function reader.read(top, paths)
     return nil, unsupported or "it has no services that can be read"
   end
   local own, published = shell.read_variables(top:read(".env")), {}
-  resolve(model, "", function(name)
+  resolve(model, "", function(name, written)
     -- A default is meant for production, and these files for development. Any text of .env may be a secret, except a
     -- port or a version.
     local number = not keys.is_confidential(name) and re.match(own[name], [[^\d{2,5}$|^\d{1,3}(?:\.\d{1,3}){1,2}$]])
     local value = top.example[name] or number
     local is_usable = value and not re.has((name .. "=" .. value):lower(), [[\$|debug|localhost|127\.0\.0\.1|=(?:dev|development|local)$]])
-    return nil, is_usable and value or reader.UNKNOWN
+    return nil, is_usable and value or written:find("^[^:]*:?%?") and reader.REQUIRED or reader.UNKNOWN
   end)
   model.version = nil
   data.put(model, "name", top.project.id)

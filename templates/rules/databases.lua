@@ -113,12 +113,13 @@ function databases.use(m, program)
     local image = program .. ":" .. declared.version
     declared.is_used = true
     data.put(project.servers, name, { { "database", image }, { "aliases", Set.new(declared.host ~= name and declared.host or nil) } })
-    project.server_lines:add(("%s: the database %s, for the service %s of %s"):format(name, image, declared.host, project.compose_file))
+    project.server_lines:add(("%s: the database %s, for the service %s of %s"):format(name, image, declared.host,
+      project.compose_file or "the documentation"))
   end
   m.needs:add(name)
 end
 
-local URL_PARTS = { HOST = "host", HOSTNAME = "host", SERVER = "host", PORT = "port", USER = "user", USERNAME = "user",
+local URL_PARTS = { HOST = "host", HOSTNAME = "host", SERVER = "host", PORT = "port", USER = "user", USERNAME = "user", LOGIN = "user",
   PASSWORD = "password", PASS = "password", PASSWD = "password", PWD = "password", NAME = "name", DB = "name", DATABASE = "name" }
 
 -- Returns the setting for which a variable such as DB_USER stands.
@@ -193,7 +194,7 @@ end
 local function list_settings(m)
   local names = Set.new()
   local pattern = "(?:DB_?|DATABASE_|POSTGRES_|POSTGRESQL_|PG_?|MYSQL_?(?:DB_|DATABASE_)?|MARIADB_|SQL_|TYPEORM_)"
-    .. [[(?:HOST|HOSTNAME|SERVER|PORT|USER|USERNAME|PASS|PASSWORD|PASSWD|PWD|NAME|DATABASE|DB|DIALECT|TYPE)\b]]
+    .. [[(?:HOST|HOSTNAME|SERVER|PORT|USER|USERNAME|LOGIN|PASS|PASSWORD|PASSWD|PWD|NAME|DATABASE|DB|DIALECT|TYPE)\b]]
   -- In these languages, such a name is as often that of a constant.
   local source = not (m.python or m.java or m.language == "other" or not m.language) and m.source or ""
   for name in re.each(source, [[\b(?:PROD_|PRODUCTION_)?]] .. pattern) do
@@ -232,7 +233,10 @@ local function connect_settings(m)
   m:why("It reads %s, which get the settings of the database that flotilla add creates.", text.list(names))
   for _, name in ipairs(names) do
     if re.has(name, "(?:DIALECT|TYPE)$") then
-      m:provide(name, m.database == "mariadb" and "mysql" or m.database)
+      -- Programs spell the name of a database in many ways, such as mysqli and pgsql.
+      local spelling = m.database == "postgres" and "(?:postgres|pg)[a-z]*" or "[a-z_]*(?:mysql|maria)[a-z2]*"
+      m:provide(name, re.match(m:read_all("{README.md,.env.example}"), name .. [=[ *[=:] *["']?(]=] .. spelling .. ")")
+        or m.database == "mariadb" and "mysql" or m.database)
     elseif databases.takes_url(m, name) then
       m:provide(name, address_like(m, m.database, ""))
     else
@@ -258,7 +262,7 @@ local function connect_python_image(m)
   end
 end
 
-local MONGO_URL = "mongodb://app:${secret:mongo-password|url}@mongo:27017/app?authSource=admin"
+databases.MONGO_URL = "mongodb://app:${secret:mongo-password|url}@mongo:27017/app?authSource=admin"
 
 local function provide_mongo_address(m)
   local prefixes = m.database and "MONGO|MONGODB|ATLAS" or "MONGO[A-Z_]*|ATLAS|DB|DATABASE"
@@ -266,12 +270,12 @@ local function provide_mongo_address(m)
   names:add((re.match(m.source, [=[(?:env\.|\.get(?:<\w+>)?\(["'])((?:[A-Z]+_)?MONGO[A-Z_]*(?:URI|URL|STRING))\b]=])))
   names:add((re.match(m.source, [[(?:mongoose\s*\.connect|MongoClient(?:\.connect)?)\(\s*process\.env\.(\w+)]])))
   for _, name in ipairs(names:add(m.spring and "SPRING_DATA_MONGODB_URI")) do
-    m:provide(name, MONGO_URL)
+    m:provide(name, databases.MONGO_URL)
     m:why("It reads %s, which gets the address of MongoDB.", name)
   end
   if not m.spring then
     fixed_logins.ask(m, { title = "MongoDB", host = "mongo", port = "27017", secret = "mongo-password", variable = "MONGODB_URI",
-      schemes = [[mongodb(?:\+srv)?]], is_connected = #names > 0, address = function() return MONGO_URL end })
+      schemes = [[mongodb(?:\+srv)?]], is_connected = #names > 0, address = function() return databases.MONGO_URL end })
   end
 end
 

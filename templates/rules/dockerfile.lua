@@ -36,9 +36,17 @@ end
 
 -- True if a Go project's image copies a binary from the directory of a release tool, such as dist/app_$TARGETARCH.
 local function needs_release_tool(m, name)
-  local instructions = m.go and reader.read(m, name).text
+  local has_go = m.go or m.is_top and m:find("*/go.mod")
+  local instructions = has_go and reader.read(m, name).text
   return instructions and not re.has(instructions, [[\bgo +(?:build|install)\b|FROM .*golang]])
     and re.has(instructions, COPIES .. [[[^ -][^ ]*\$\{?TARGET|]] .. COPIES .. [[\$\{?TARGET]])
+end
+
+-- True for an image that only wraps the JAR in a base image that the registry no longer offers or maintains.
+local function has_retired_base(m, name)
+  local image = m.kind == "spring" and reader.read(m, name)
+  return image and re.has(image.base, "(?:^|/)(?:java|openjdk|adoptopenjdk|jdk-?8|java-?8)(?:[:/]|$)")
+    and not re.has(image.text, [[\b(?:mvnw?|gradlew?) ]])
 end
 
 -- True for an image that exposes a port and has a command, whatever the rules of its language have found.
@@ -59,6 +67,9 @@ local function choose(m)
   local is_unbuildable = m.is_top
     and (m.problem or project.prefers_top_dockerfile or not m.kind and not m.is_parent and #project.candidates == 0)
   local name = m:find("{Containerfile,Dockerfile,dockerfile}") or find_elsewhere(m, is_unbuildable)
+  if name and m.is_top and is_for_development(m, name) then
+    name = reader.find_variant(m) or name
+  end
   if name and is_empty_php_image(m, name) then
     project.notes:add(("%s is not used, because it does not copy the code. To keep its version and its extensions of PHP, add "
       .. '"COPY . /var/www/html" to it, remove flotilla.yaml, and run flotilla init again.'):format(name))
@@ -91,8 +102,11 @@ local function choose(m)
     m:why("The %s is not used, because the module has several commands.", name)
   elseif m.kind and not m.problem and is_for_development(m, name) then
     m:why("The %s is not used, because it starts no server for production.", name)
-  elseif m.kind and not m.problem and needs_release_tool(m, name) then
-    m:why("The %s is not used, because it copies a binary that a release tool builds.", name)
+  elseif not m.problem and has_retired_base(m, name) then
+    m:why("The %s is not used, because it only copies the JAR into a base image that is no longer maintained.", name)
+  elseif (m.kind or m.is_top and #project.candidates > 0) and not m.problem and needs_release_tool(m, name) then
+    local remarks = m.kind and m.reasons or project.notes
+    remarks:add(("The %s is not used, because it copies a binary that a release tool builds."):format(name))
   elseif not (m.member_of and m.is_library) or declares_server(m, name) then
     m.dockerfile = name
   end
@@ -128,7 +142,9 @@ local function provide_binaries(m, instructions, context_dir)
   for _, source in ipairs(programs) do
     local path = m.top .. context_dir .. source
     if m.go and m.go.package and servers:has(source) then
-      m.build:add(("%sGOOS=linux GOARCH=$FLOTILLA_ARCH CGO_ENABLED=0 %sgo build -o %s %s"):format(m.cd, m.go.cgo, path, m.go.package))
+      -- The image may have another C library than this machine, or none.
+      local build = m.go.cgo == "" and "CGO_ENABLED=0 go build" or m.go.cgo .. "go build -tags netgo,osusergo -ldflags=-extldflags=-static"
+      m.build:add(("%sGOOS=linux GOARCH=$FLOTILLA_ARCH %s -o %s %s"):format(m.cd, build, path, m.go.package))
       m:why("The %s copies the binary %s, so that is built first.", m.dockerfile, source)
       local release_file = m:find("{.,}goreleaser.{yml,yaml}", RELEASE_HOOK)
       m.steps:add(release_file and ('%s builds %s with further commands, without which it may not work: add those of its "hooks" '
@@ -315,6 +331,27 @@ local function name_gaps_of_build(m)
   end
 end
 
+-- Docker ignores a failing HEALTHCHECK, so authors ship checks that cannot pass, and such an instance would never be ready.
+local function replace_doubtful_probe(m)
+  local image = m.image
+  local client, address, path = re.match(image.probe,
+    [[\b(curl|wget) (?:.* )?(?:http://)?((?:localhost|127\.0\.0\.1)[\w:${}-]*)(/[\w/.-]*)?]])
+  local is_small = re.has(image.base, "alpine|slim|^(?:debian|ubuntu|scratch)|distroless")
+  local is_alpine_wget = client == "wget" and re.has(image.base, "alpine")
+  local reason = client and is_small and not is_alpine_wget and not re.has(image.text, "^(?:RUN|COPY) .*" .. client)
+    and "the image may lack " .. client
+    or is_alpine_wget and address:find("localhost") and not m.go and "its wget tries only IPv6 for localhost"
+    or m.go and not client and re.has(m:read_all("{,*/,*/*/}health*.go"), "(?:Full|Public|External|Base)(?:Address|URL)")
+    and "it may request the public address"
+  if not reason or m.is_worker or m.process then
+    return
+  end
+  data.put(data.get(m.declared and m.declared.keys, "container") or m.container, "healthcheck", "false")
+  local port = re.match(address, [[:(\d+)$]])
+  m.health = m.health or client and (port == m.port or address:find("$", 1, true)) and #path > 1 and path or nil
+  m:why("The image's HEALTHCHECK is not used, because %s.", reason)
+end
+
 local function describe(m)
   m.image = reader.read(m, m.dockerfile, m.declared and data.text(m.declared.service, "build", "target"))
   m.examples = examples.read(m)
@@ -336,6 +373,7 @@ local function describe(m)
   end
   m.description, m.kind = "a Dockerfile", "dockerfile"
   configure_framework(m)
+  replace_doubtful_probe(m)
   if re.has(m.image.text, [[^(?:COPY|ADD) .*[ /]\.env +[^ ]+$]]) or m.go and re.has(m.source,
     [[godotenv\.Load\(.*\n(?:.*\n)?.*(?:Fatal|panic)]]) then
     m:add_step('The image of %s needs the file .env: replace its content with a comment, and add the line "!.env" to .dockerignore',

@@ -43,7 +43,7 @@ end
 local function begin_stage(base, parent, arguments)
   local stage = { base = parent and parent.base or base, variables = {}, env = {},
     workdir = parent and parent.workdir or re.has(base, "^(?:.*/)?php:.*(?:apache|fpm)") and "/var/www/html" or nil,
-    has_probe = parent and parent.has_probe, source_dir = parent and parent.source_dir,
+    has_probe = parent and parent.has_probe, probe = parent and parent.probe, source_dir = parent and parent.source_dir,
     command = parent and parent.command or "", entrypoint = parent and parent.entrypoint or "",
     copy_targets = Set.new():extend(parent and parent.copy_targets or {}),
     ports = Set.new():extend(parent and parent.ports or {}), volumes = Set.new():extend(parent and parent.volumes or {}) }
@@ -91,10 +91,22 @@ local function apply(stage, name, arguments)
       stage.has_unknown_port = stage.has_unknown_port or word:find("$", 1, true) ~= nil
     end
   elseif name == "HEALTHCHECK" then
-    stage.has_probe = words[1] ~= "NONE"
+    stage.has_probe, stage.probe = words[1] ~= "NONE", table.concat(words, " "):match("CMD%S* (.*)")
   elseif name == "CMD" or name == "ENTRYPOINT" then
     stage[name == "CMD" and "command" or "entrypoint"] = table.concat(words, " ")
   end
+end
+
+-- Returns the only Dockerfile with a name of its own that copies the whole project and starts a server.
+function reader.find_variant(top)
+  local found = {}
+  for _, path in ipairs(top:list("{,docker/,deploy/,build/}{Dockerfile{,.*,-*},*.{D,d}ockerfile}")) do
+    local is_other = re.has(path:lower(), "dev|test|e2e|ci$|base|doc[^k]|debug|arm|rpi|root|lambda|ignore|builder|demo|^dockerfile$")
+    local image = not is_other and text.is_safe_word(path) and reader.read(top, path)
+    found[#found + 1] = image and image.entrypoint .. image.command ~= "" and re.has(image.text, [[^(?:COPY|ADD)(?: --[^ ]+)* \./? ]])
+      and path or nil
+  end
+  return #found == 1 and found[1] or nil
 end
 
 -- Returns the path of a project's Dockerfile that has another name or place than usual: the one that a workflow of
@@ -107,6 +119,7 @@ function reader.find_elsewhere(top)
   end
   local named = top:list("{{,docker/}{Dockerfile.{prod,production},{prod,production}.Dockerfile},docker/{prod,production}/{,*/}Dockerfile}")
   return #built == 1 and built[1] or #named == 1 and named[1] or top:find("{docker,Docker,.docker}/{Containerfile,Dockerfile,dockerfile}")
+    or reader.find_variant(top)
 end
 
 -- Returns the stage `target`, or the last one. Its field `text` has all instructions of the file, one in each line,

@@ -1,6 +1,8 @@
 -- Reads how a project's documentation runs its image: with "docker run", or in a Compose file that is not deployed.
 -- Many Dockerfiles have no VOLUME, so only these examples say where the data is.
+local compose_databases = require("compose_databases")
 local data = require("data")
+local databases = require("databases")
 local host = require("host")
 local keys = require("keys")
 local re = require("re")
@@ -11,24 +13,29 @@ local text = require("text")
 local examples = {}
 
 local DOCUMENTS = "{README.md,readme.md,README.rst,README,INSTALL.md,DOCKER.md,"
-  .. "{docs,doc,docker,Docker}/{,*/}{README,[iI]nstall*,[dD]ocker*,[sS]elf*[hH]ost*,[dD]eploy*,[gG]etting*,[qQ]uick*}.md,"
-  .. "{*/*,*/*/*}/docker.md}"
+  .. "{docs,doc,docker,Docker}/{,*/}{README,[iI]nstall*,*[dD]ocker*,[sS]elf*[hH]ost*,[dD]eploy*,[gG]etting*,[qQ]uick*}.md,"
+  .. "{*/*,*/*/*}/docker.md,{docs,docs/*,docs/*/*}/{install*,docker*}.rst}"
 local COMPOSE_DIRS = "{,docker/,Docker/,.docker/,docker/*/,Docker/*/,deploy/,compose/,contrib/,contrib/docker*/}"
 local COMPOSE_NAMES = "{compose,docker-compose}*.{yaml,yml}{,.example}"
 local NOT_DATA = [[^/(?:etc|dev|proc|sys|run|var/run|var/log|go/pkg)\b|/[^/]*\w\.\w+$|/\.?(?:src|public|static|collectstatic|]]
   .. "templates|html|dist|build|out|target|next|nuxt|venv|certs?|ssl|tls|secrets|node_modules|vendor|bundle|packages)$"
 local SERVERS = "^(?:postgres(?:ql)?|mysql|mariadb|redis|mongo(?:db)?|nginx|node|python|golang|minio|grafana|prometheus)$"
 local HERE, ABOVE = [[^\./?$]], [[^\.\./?$]]
-local WITHOUT_VALUE = "^-[ditP]+$|^--(?:rm|detach|init|interactive|tty|privileged|read-only|publish-all)$|^--[a-z-]+="
+local WITHOUT_VALUE = "^-[ditP]+$|^-[dit]*[vep].|^--(?:rm|detach|init|interactive|tty|privileged|read-only|publish-all)$|^--[a-z-]+="
 
 local function compact(name)
   return (text.name(name):gsub("%-", ""))
 end
 
+-- True for the only module that can run, of which the documents at the top of the repository speak.
+local function is_only_program(m)
+  return not m.is_top and #m.project.candidates == 1 and m.project.candidates:has(m.path)
+end
+
 -- True for an image such as "ghcr.io/owner/shop:latest" in the project "shop".
 local function is_own_image(m, image)
   local name, own = compact((image or ""):match("([^/]*)$"):match("^[^:@]*")), compact(m.folder)
-  if re.has(m.folder, "^(?:server|back-?end)$") and name == compact(m.project.id) then
+  if (re.has(m.folder, "^(?:server|back-?end)$") or is_only_program(m)) and name == compact(m.project.id) then
     return true -- The image of the project's main server has the project's name.
   end
   return image ~= nil and (name == own or #name > 3 and own:find(name, 1, true) ~= nil and not re.has(name, SERVERS)
@@ -67,17 +74,17 @@ local function add_port(_, example, ports)
 end
 
 local function new_example()
-  return { volumes = Set.new(), variables = data.new_map() }
+  return { volumes = Set.new(), variables = data.new_map(), servers = {} }
 end
 
 local OPTIONS = { v = add_volume, volume = add_volume, mount = add_mount, e = add_variable, env = add_variable, p = add_port,
   publish = add_port }
 
 -- The image is the first word after the options.
-local function read_command(m, command)
+local function read_command(m, command, tags)
   local example, words, at = new_example(), shell.split((command:gsub("%$%(id [^)]*%)", "0"))), 1
   while re.has(words[at], "^-") do
-    local short, long, value = re.match(words[at], "^-[dit]*([vep])$|^--(volume|mount|env|publish)(?:=(.*))?$")
+    local short, long, value = re.match(words[at], "^(?:-[dit]*([vep])|--(volume|mount|env|publish))(?:=?([^-].*))?$")
     if short then
       OPTIONS[short .. long](m, example, value ~= "" and value or words[at + 1] or "")
     end
@@ -85,7 +92,7 @@ local function read_command(m, command)
   end
   example.arguments = re.match(table.concat(words, " ", at + 1), [[^[\w-][^|;&>`#]*]])
   example.has_command = example.arguments ~= nil
-  return is_own_image(m, words[at]) and not example.is_for_development and example or nil
+  return (is_own_image(m, words[at]) or tags:has(words[at] or "")) and not example.is_for_development and example or nil
 end
 
 local function read_service(m, service)
@@ -102,7 +109,7 @@ local function read_service(m, service)
   end
   add_port(m, example, data.texts(service, "ports")[1])
   local command = table.concat(data.texts(service, "command"), " ")
-  example.has_command = command ~= ""
+  example.has_command, example.arguments = command ~= "", not service.entrypoint and re.match(command, [[^[\w-][^|;&>`#]*$]]) or nil
   return not example.is_for_development and not re.has(command, keys.DEVELOPMENT_COMMAND) and example or nil
 end
 
@@ -112,50 +119,127 @@ end
 
 -- A fragment that is not valid YAML is no fault of the project, and has no services.
 local function read_compose(m, source, found, top)
-  for _, service in data.entries((host.parse_yaml(source)), "services") do
+  local model = host.parse_yaml(source)
+  for _, service in data.entries(model, "services") do
     local context = data.text(service, "build") or data.text(service, "build", "context")
     local dockerfile = data.text(service, "build", "dockerfile")
     local has_other_dockerfile = dockerfile and m.dockerfile and file_name(dockerfile) ~= file_name(m.dockerfile)
     if re.has(context, top) and not has_other_dockerfile or is_own_image(m, data.text(service, "image")) then
-      found[#found + 1] = read_service(m, service)
+      local example = read_service(m, service)
+      if example then
+        found[#found + 1], example.servers = example, compose_databases.declare(model)
+      end
     end
   end
 end
 
 -- A file such as sqlite.compose.yaml is a variant, so it comes after those with plain names.
 local function list_compose_files(m)
-  return Set.new():extend(m:list(COMPOSE_DIRS .. COMPOSE_NAMES)):extend(m:list(COMPOSE_DIRS .. "*." .. COMPOSE_NAMES))
+  return Set.new():extend(m:list(COMPOSE_DIRS .. "{compose,docker-compose}.{yaml,yml}")):extend(m:list(COMPOSE_DIRS .. COMPOSE_NAMES))
+    :extend(m:list(COMPOSE_DIRS .. "*." .. COMPOSE_NAMES))
+end
+
+-- A first command without volumes and variables is only for a quick look.
+local function put_complete_example_first(found)
+  for at, example in ipairs(found) do
+    if #example.volumes + #data.keys(example.variables) > 0 and example.has_command == found[1].has_command then
+      table.insert(found, 1, table.remove(found, at))
+      break
+    end
+  end
+  return found
 end
 
 -- Returns the examples, of which the first is the most prominent. Each has "volumes", which lists directories of the
--- container, "variables", "has_command", and perhaps "port" and the "arguments" of "docker run".
+-- container, "variables", the database "servers" of its Compose file, "has_command", and perhaps "port" and "arguments".
 function examples.read(m)
-  local found = {}
-  local documents = m:read_all(DOCUMENTS)
+  local found, tags = {}, Set.new()
+  local documents = m:read_all(DOCUMENTS) .. (is_only_program(m) and m:read_all(m.top .. DOCUMENTS) or "")
+  for tag in re.each(documents, [[\b(?:docker|podman) build (?:\. )?(?:-t|--tag)[ =]([\w./:-]+)(?: \.)?$]]) do
+    tags:add(m.is_top and tag or nil)
+  end
   for command in re.each(re.replace(documents, [[\\\n]], " "), [[\b(?:docker|podman) (?:container )?run (.*)]]) do
-    found[#found + 1] = read_command(m, command)
+    found[#found + 1] = read_command(m, command, tags)
   end
   for block in documents:gmatch("```[^\n]*\n(.-)```") do
-    read_compose(m, re.has(block, "^services:") and block or "", found, HERE)
+    read_compose(m, re.has(block, "^ *services:") and block or "", found, HERE)
   end
   for _, path in ipairs(m.declared and {} or list_compose_files(m)) do
     local has_other_image = m:find(text.dir(path) .. "Dockerfile") and text.dir(path) ~= text.dir(m.dockerfile or "")
     read_compose(m, not re.has(path, "test|dev|debug|local|ci[.]") and m:read(path) or "", found,
       not path:find("/") and HERE or has_other_image and ABOVE or HERE .. "|" .. ABOVE)
   end
-  return found
+  for _, path in ipairs(is_only_program(m) and not m.declared and m:list(m.top .. COMPOSE_NAMES) or {}) do
+    read_compose(m, not re.has(path, "test|dev|debug|local|ci[.]") and m:read(path) or "", found, "^$")
+  end
+  return put_complete_example_first(found)
 end
 
--- The values of an example suit only its author's machine, so the user gets the names and decides. Only the port is known.
+-- Returns the server to which the variables of an example lead, and their values for a database by name.
+local function find_server(example, name)
+  local server = example.servers[name]
+  local program, address = re.match(data.flatten(example.variables), [[=(postgres|mysql|mariadb)[\w+]*://.*@([\w.-]+)]])
+  if not server and program and name == "db" then
+    server = { host = address, program = program, version = databases.PROGRAMS[program].version }
+  end
+  if not server then
+    return nil
+  end
+  local changes, has_password = compose_databases.rewrite(server, example.variables, Set.new())
+  return has_password and server or nil, changes
+end
+
+-- If the documentation never runs the image without a database server, the service gets one in the same way.
+function examples.connect_databases(m)
+  local first = m.examples[1]
+  for _, example in ipairs(m.examples) do
+    first = (find_server(example, "db") or #example.volumes == 0) and first or nil
+  end
+  for _, name in ipairs(first and not m.has_own_database and { "db", "redis" } or {}) do
+    local server, changes = find_server(first, name)
+    local declared = m.project.declared_databases[name]
+    if server and (not declared or declared.program == server.program) then
+      m.project.declared_databases[name] = declared or { host = name, program = server.program, version = server.version }
+      m.database = name == "db" and server.program or m.database
+      databases.use(m, server.program)
+      compose_databases.provide(m, server, changes)
+      for variable, value in data.entries(first.variables) do
+        local is_choice = re.has(value:lower(), "^(?:postgres(?:ql)?|pg(?:sql)?|(?:pdo_)?mysql[2i]?|mariadb|disable)$")
+        local dir = re.match(value, [[^(/[\w/-]+\w)/?$]])
+        m:provide(variable, (is_choice or first.volumes:has(dir or "")) and not keys.is_confidential(variable) and value or nil)
+      end
+    end
+  end
+end
+
+-- Arguments are copied unless one is a secret or a placeholder, or turns off a protection.
+local function follow_arguments(m, arguments)
+  local words = shell.split(arguments)
+  local is_plain = re.has(arguments, [[^[\w ./:=,-]+$]]) and not re.has(arguments:lower(),
+    "secret|pass|token|key|your|example|localhost|127|insecure|auth|demo|dev|debug|help|version|init|setup|migrat|user|admin|conf")
+  if is_plain and m.examples[1].port and re.has(words[1], "^(?:-|(?:serve|server|web|start|run)$)") then
+    data.put(m.container, "args", words)
+    m:why("The documentation starts its image with arguments, which are copied.")
+  else
+    m:add_step('The documentation starts the image of %s with the arguments "%s": list those that it needs as "args" under '
+      .. '"container", and give each directory for data a volume', m.folder, arguments)
+  end
+end
+
+-- The values of an example suit only its author's machine, so the user gets the names and decides. Only the address
+-- to listen on is known.
 function examples.name_settings(m)
   local example = not m.declared and not m.process and m.examples[1]
   for name, value in data.entries(example and example.variables) do
     m:provide(name, name:find("PORT$") and value == m.port and not m.image.env[name] and value or nil)
+    m:provide(name, re.has(name, "(?:HOST|ADDR|ADDRESS|BIND|LISTEN|IP)$") and re.match(value, [[^0\.0\.0\.0(?::\d+)?$]]) or nil)
+    local is_login = re.has(name,
+      "^(?:" .. text.variable(m.project.id) .. "_CREDENTIALS|(?:[A-Z]+_)?(?:ADMIN|APP|AUTH|LOGIN|WEB|UI)_PASS(?:WORD)?)$")
+    m.required:add(is_login and value ~= "" and not keys.is_foreign(name) and name or nil)
     m.mentioned:add(not re.has(name, "^(?:TZ|P?[UG]ID)$") and name or nil)
   end
   if example and example.arguments and m.image.entrypoint ~= "" and m.image.command == "" then
-    m:add_step('The documentation starts the image of %s with the arguments "%s": list those that it needs as "args" under '
-      .. '"container", and give each directory for data a volume', m.folder, text.trim(example.arguments:gsub("%c", " ")))
+    follow_arguments(m, text.trim(example.arguments:gsub("%c", " ")))
   end
 end
 

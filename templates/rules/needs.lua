@@ -1,11 +1,13 @@
 -- Works out the protocol and the probe of each service, what it needs, and the values of its variables.
 local data = require("data")
 local databases = require("databases")
+local documents = require("documents")
 local fixed_keys = require("fixed_keys")
 local keys = require("keys")
 local places = require("places")
 local re = require("re")
 local records = require("records")
+local samples = require("samples")
 local Set = require("set")
 local shell = require("shell")
 local tables = require("tables")
@@ -192,6 +194,15 @@ local function find_address_variables(m)
         and re.has(value, [[^(?:https?://)?(?:localhost|127\.0\.0\.1)(?::\d+)?$]]))
     end
   end
+  for _, found in ipairs(#m.project.names == 1 and documents.list_addresses(m) or {}) do
+    local name = found.name
+    local is_read = m.named:has(name) or text.starts_with(name, text.variable(m.project.id) .. "_")
+    add(name, is_read and re.has(name, "(?:APP|SITE|PUBLIC|EXTERNAL|BASE|ROOT|AUTH)_?URL$|ORIGIN$")
+      and variables.is_own_address(m, name, found.value) and not (m.image and m.image.env[name]))
+  end
+  for _, name in ipairs(#m.project.names == 1 and m.required or {}) do
+    add(name, variables.is_own_address(m, name, "https://example.com") and not name:find("HOST$"))
+  end
   for name in data.entries(m.kind ~= "image" and m.declared and m.declared.variables) do
     add(name, variables.is_own_address(m, name, ""))
   end
@@ -243,6 +254,7 @@ function needs.apply(project)
     find_registries(m, state)
     find_written_directories(m)
     find_servers(m)
+    samples.name_changes(m)
     if state.config_server and not m.declared and state.config_server ~= m.name and depends_on(m, "starter.config|config.client") then
       connect_config_server(m, state.config_server)
     end

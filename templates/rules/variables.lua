@@ -1,5 +1,7 @@
 -- Finds the environment variables that the code of any language reads, and gives them the values that the repository suggests.
 local data = require("data")
+local documents = require("documents")
+local examples = require("examples")
 local keys = require("keys")
 local re = require("re")
 local shell = require("shell")
@@ -21,8 +23,8 @@ local READS = {
 local HAS_DEFAULT = [=[^ *,|^[]) ]*(?:\|\||\?|or\b|\.unwrap_or|\.ok\(|\.orElse)|[dD]efault[:=]]=]
 local FAILS_WITHOUT = [[^\) *\.(?:expect|unwrap)\(]]
 local PLACEHOLDER = [[^$|[<>$]|your|xxx|change|example|\.\.\.|localhost|127\.0\.0\.1|0\.0\.0\.0|^(?:dev|development|local|debug)$]]
-local EXAMPLE_HOST = [[(?:[\w-]+\.)*(?:example|(?:your|my)?-?domain|your-?(?:host|site))\.[a-z]+]]
-local PLACEHOLDER_HOST = [[localhost|127\.0\.0\.1|0\.0\.0\.0|]] .. EXAMPLE_HOST
+local EXAMPLE_HOST = [[(?:[\w-]+\.)*(?:example|(?:your|my)?-?domain|your-?(?:host|site)|your[_-][\w-]+)\.[a-z]+]]
+local PLACEHOLDER_HOST = [[localhost|127\.0\.0\.1|0\.0\.0\.0|192\.168\.[\dx.]+|<[\w -]+>|your[\w-]+|]] .. EXAMPLE_HOST
 -- The platform sets these, or their values in an example are meant for development.
 local NOT_COPIED = "^(?:PORT|HOST|HOSTNAME|HOME|PATH|TZ|CI)$|(?:^|_)(?:ENV|DEBUG|INSECURE|DEV|TEST|UID|GID)(?:_|$)|^(?:COMPOSE|DOCKER)_"
 
@@ -76,6 +78,12 @@ function variables.apply(project)
   project:each(function(m)
     find_reads(m)
     read_committed_file(m)
+    if #project.names == 1 and not m.image then -- A process reads the same variables as the documented image.
+      m.examples = examples.read(m)
+    elseif #project.names == 1 and not m.declared then
+      examples.connect_databases(m)
+    end
+    documents.apply(m)
   end, function(m) return m.is_service and not m.site and m.kind ~= "image" end)
 end
 
@@ -103,18 +111,30 @@ end
 -- BASE_URL and ROOT_URL may be a path.
 function variables.is_own_address(m, name, value)
   local prefix = own_prefix(m)
-  local url = "(?:APP|SITE|(?:SERVICE_|SERVER_)?(?:PUBLIC|EXTERNAL)|NEXTAUTH|UI|WEBAPP)_?URL|ORIGIN"
+  local url = "(?:APP|SITE|(?:SERVICE_|SERVER_)?(?:PUBLIC|EXTERNAL)|NEXTAUTH|BETTER_AUTH|UI|WEBAPP)_?URL|ORIGIN"
   if value == "" then
     return re.has(name, prefix .. "(?:" .. url .. ")$|^" .. own_name(m) .. "_URL$")
   end
-  return re.has(name, prefix .. "(?:" .. url .. "|(?:BASE_|ROOT_|SERVER_|CLIENT_|FRONTEND_)?URL|SITE_ROOT|HOST)$")
+  return re.has(name, prefix .. "(?:" .. url .. "|(?:(?:SERVER_)?(?:BASE|ROOT)_?|SERVER_|CLIENT_|FRONTEND_)?URL|SITE_ROOT|HOST)$")
     and re.has(value:lower(), "^https?://(?:" .. PLACEHOLDER_HOST .. [[)(?::\d+)?(?:/|$)]])
     and not (name:find("SERVER_URL$") and value:find("127.0.0.1", 1, true)) -- One part of the image calls another.
+end
+
+-- A path that leads into a volume is meant for the image, even if the example has it only in a comment.
+local function follow_paths_into_volumes(m)
+  local lines = m.image and #m.volumes > 0 and m:read_all("{.env,env}{,.docker}.{example,sample}") or nil
+  for name, value, path in re.each(lines, [[^[# ]*]] .. NAME .. [=[=["']?((?:sqlite3?:///|file:)?(/[\w./-]+))]=]) do
+    local is_for_data = re.has(name, "DB|DATA|SQLITE|UPLOAD|MEDIA|STORAGE") and not (m.database and re.has(value, "sqlite|[.]db"))
+    for dir in re.each(is_for_data and not m.image.env[name] and not m.needs:has("db") and m.volumes:lines() or nil, ":(/[^:]+)") do
+      m:provide(name, text.starts_with(path .. "/", dir .. "/") and value or nil)
+    end
+  end
 end
 
 -- Gives the example's value to each variable for which the code has no default. A library may read the variables by
 -- names that the code does not spell out, so all of them count if the program loads such a file.
 function variables.follow_example(m)
+  follow_paths_into_volumes(m)
   local loads_file = m.declared and m.declared.has_env_file or re.has(m.source, [[from_prefixed_env|\bviper\.]])
   for name, value in data.entries(m.example) do
     local is_needed = m.required:has(name) or not m.defaults[name] and (m.named:has(name) or loads_file)

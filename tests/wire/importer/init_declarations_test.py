@@ -784,9 +784,9 @@ def a_documented_image_is_built_from_its_folder() -> None:
 
 def the_readme_gives_the_port_the_arguments_and_further_variables() -> None:
     project = Project({"Dockerfile": 'FROM debian\nEXPOSE 80 443 8080\nENTRYPOINT ["/shop"]\n',
-                       "README.md": "docker run -p 80:8080 -e TZ=UTC -e FIRST_USER=a:b owner/shop --store=disk\n"})
+                       "README.md": "docker run -p 80:8080 -e TZ=UTC -e FIRST_USER=a:b owner/shop --token=yours\n"})
     equal(project.services["shop"]["port"], 8080)
-    project.reports('with the arguments "--store=disk"', 'under "env": FIRST_USER\n')
+    project.reports('with the arguments "--token=yours"', 'under "env": FIRST_USER\n')
 
 
 def the_dockerfile_chooses_among_go_commands() -> None:

@@ -1,0 +1,109 @@
+-- Reads what the documentation and the comments of a repository say of its environment variables.
+local data = require("data")
+local keys = require("keys")
+local re = require("re")
+local Set = require("set")
+local text = require("text")
+
+local documents = {}
+
+local FILES = "{README.md,readme.md,INSTALL.md,DOCKER.md,CONFIG*.md,{.env,env,*.env}{.,-,_}{example,sample,template,dist},"
+  .. "{example,sample}.env,{compose,docker-compose}{,.example,.prod}.{yaml,yml},"
+  .. "{docs,doc}/{,*/}{[iI]nstall*,[dD]ocker*,[sS]elf*[hH]ost*,[dD]eploy*,[cC]onfig*,[eE]nv*}.md}"
+local NAME = [[([A-Z][A-Z\d]*_[A-Z\d_]*)]]
+local RECIPE = [[\bopenssl rand -(?:hex|base64) \d{2,3}\b]]
+local CIPHER_KEY = "(?:^|_)(?:ENC|ENCRYPT|ENCRYPTION)_?(?:KEY|SECRET)$"
+local FIRST_USER = "(?:DEFAULT|INIT|INITIAL|FIRST|BOOTSTRAP)_?(?:ADMIN|USER|SUPERUSER)(?:_USER)?_"
+
+local function read(m)
+  return m:read_all(FILES) .. (not m.is_top and m:read_all(m.top .. FILES) or "")
+end
+
+-- Returns the command that the documentation gives for a key, in the line of its variable or in the comments above.
+local function find_recipe(source, name)
+  local word = [[\b]] .. re.quote(name) .. [[\b]]
+  return re.match(source, word .. "[^=]*=?[^=]*(" .. RECIPE .. ")")
+    or re.match(source, "^[ \t]*#[^=]*(" .. RECIPE .. [[).*\n(?:[ \t]*#[^=]*\n)*[-# \t]*]] .. word)
+end
+
+-- Without a command, an example may still show the length that a cipher needs. Most programs take 64 hexadecimal digits.
+local function guess_recipe(source, name)
+  local lines = re.match(source, [[^(?:[ \t]*#[^=]*\n)*.*\b]] .. re.quote(name) .. [[\b *[=:].*]])
+  local value = re.match(lines, name .. [=[ *[=:] *["']?([^"' ]*)]=]) or ""
+  local is_short = #value == 32 or re.has((lines or ""):lower(), "32[ _-]?char") and not re.has(lines:lower(), "least|min|64")
+  return (#value == 44 and value:find("=$") or re.has((lines or ""):lower(), "base64|fernet")) and "openssl rand -base64 32"
+    or is_short and "openssl rand -hex 16" or "openssl rand -hex 32"
+end
+
+-- Returns true if the documentation says how to create the key `name`, which then gets such a value.
+function documents.create_key(m, name)
+  local recipe = re.has(name, "(?:KEY|SECRET|SALT|PEPPER)$") and not keys.is_foreign(name) and not keys.is_login_password(m, name)
+    and not m.env[name] and not m.framework
+    and (find_recipe(read(m), name) or re.has(name, CIPHER_KEY) and guess_recipe(read(m), name))
+  if recipe == "openssl rand -hex 32" then
+    keys.generate(m, name)
+  elseif recipe then
+    local secret = m.project.id .. "/" .. text.name(name)
+    m:provide(name, "secret:" .. secret)
+    m.project.steps:add(("Create the key %s: %s | flotilla secret set %s"):format(name, recipe, secret))
+  end
+  return recipe and true or false
+end
+
+-- Returns the variables that the README's first table of variables calls required. Later tables are for optional features.
+local function list_required(readme)
+  local header, rows = re.match(readme, [[^(\|.*)\n\|[-:| ]*\n(\|[ `*]*[A-Z][A-Z\d_]+[ `*]*\|.*\n(?:\|.*\n)*)]])
+  local before = header and re.match(header:lower(), [[^(.*)\|[ *]*(?:required|mandatory)[ *?]*(?:\||$)]])
+  local column = before and "^" .. ([[\|[^|]*]]):rep(select(2, before:gsub("|", "")))
+    .. [[\|[ *`]*(?:yes|true|✅|✓|✔️?|required)[ *`]*(?:\||$)]]
+  local names = Set.new()
+  for row in (rows or ""):gmatch("[^\n]+") do
+    local is_required = re.has(row:lower(), column or [=[[(*|] *required\.? *[)*|]]=])
+      and not re.has(row:lower(), [[\b(?:if|when|unless|only|optional)\b]])
+    names:add(is_required and re.match(row, [[^\|[ `*]*]] .. NAME) or nil)
+  end
+  return names
+end
+
+-- Without these variables, which are often only comments, nobody can sign in, or the password is that of the repository.
+local function require_first_login(m, source)
+  local prefix = re.match(source, [[^[-#| \t`]*((?:[A-Z]+_)?]] .. FIRST_USER .. [[)PASS(?:WORD)?\b]])
+  if prefix and (re.has(m.source .. m.settings, prefix .. "PASS") or not re.has(prefix, "^" .. FIRST_USER)) then
+    for name in re.each(source, [[^[-#| \t`]*(]] .. prefix .. [[(?:EMAIL|USERNAME|NAME|PASS|PASSWORD))\b]]) do
+      m.required:add(name)
+    end
+  end
+end
+
+-- Returns the variables for which a document or a workflow has an address, with that address.
+function documents.list_addresses(m)
+  local found = {}
+  local pattern = [[\b([A-Z][A-Z\d_]*(?:URL|ORIGIN))\b(?:["`]? *[=:] *["'`]?|[` ]*\|.*[ `|])(https?://[\w.<>:-]+)]]
+  for name, value in re.each(read(m) .. m:read_all(".github/workflows/*.{yml,yaml}"), pattern) do
+    found[#found + 1] = { name = name, value = value }
+  end
+  return found
+end
+
+function documents.apply(m)
+  local source = read(m)
+  for _, name in ipairs(not m.process and list_required(m:read_all(m.top .. "{README,readme}.md")) or {}) do
+    local is_read = m.named:has(name) or text.starts_with(name, text.variable(m.project.id) .. "_") or m.source:find(name, 1, true)
+    m.required:add(is_read and not keys.is_foreign(name) and not re.has(m.defaults[name], ".") and name or nil)
+  end
+  if not m.process then
+    require_first_login(m, source)
+  end
+  -- A cipher accepts only a key of the right form, whereas any text can be a signing key.
+  local names = Set.new():extend(data.keys(m.examples[1] and m.examples[1].variables)):extend(m.required):extend(data.keys(m.example))
+  for name in re.each(source, [[\b]] .. NAME .. "[^A-Z]*" .. RECIPE) do
+    names:add((m.named:has(name) or m.source:find(name, 1, true)) and name or nil)
+  end
+  for _, name in ipairs(names) do
+    if not keys.is_own_key(m, name) then
+      documents.create_key(m, name)
+    end
+  end
+end
+
+return documents

@@ -1,0 +1,137 @@
+#!/usr/bin/env python3
+"""What flotilla init takes from a project's documentation and samples. init_examples_test.py PROGRAM [CASE...]."""
+
+import sys
+from typing import Any
+
+from init_declarations_test import DOCKERFILE, HOME, POSTGRES_LOGIN, Project, check, equal, run_cases, spring
+
+ADDRESS = "https://shop.example.com"
+GO = {"go.mod": "module shop\n", "main.go": 'package main\nfunc main() { http.ListenAndServe(":8000", nil) }\n'}
+
+
+def documented(readme: str, **files: str) -> Project:
+    return Project({"Dockerfile": DOCKERFILE, "README.md": readme, **files})
+
+
+def env(project: Project) -> Any:
+    return project.services["shop"].get("env", {})
+
+
+def the_database_of_every_example_is_added() -> None:
+    block = """```yaml
+  services:
+    shop: {image: o/shop, volumes: ["./f:/files"], environment: [STORE=pg, FILES=/files, "LINK=postgres://a:b@sql/c"]}
+    sql: {image: "postgres:16"}
+```
+"""
+    project = documented(block)
+    equal([env(project)[name] for name in ("LINK", "STORE", "FILES")], [f"postgres://{POSTGRES_LOGIN}", "pg", "/files"])
+    check("database: postgres:16" in project.text, project.text)
+    equal(env(documented("docker run -e LINK=postgres://a:b@localhost/c o/shop\n"))["LINK"], f"postgres://{POSTGRES_LOGIN}")
+    equal(set(documented("docker run -v data:/data o/shop\n" + block).services), {"shop"})
+
+
+def the_first_complete_example_counts() -> None:
+    project = documented("docker build -t mine .\ndocker run -p80:8000 mine\n"
+                         "docker run -v d:/store -e JWT_SECRET=x -e BIND=0.0.0.0:8000 -e WEB_PASSWORD=x mine\n")
+    equal(env(project), {"BIND": "0.0.0.0:8000", "JWT_SECRET": "secret:shop/jwt-secret", "WEB_PASSWORD": "secret:shop/web-password"})
+
+
+def plain_arguments_are_copied() -> None:
+    project = documented("docker run -p 80:8000 o/shop serve --store /data\n", Dockerfile='FROM debian\nENTRYPOINT ["/shop"]\n')
+    equal(project.services["shop"]["container"]["args"], ["serve", "--store", "/data"])
+
+
+def a_process_gets_the_keys_of_the_documented_image() -> None:
+    equal(env(Project({**GO, "README.md": "docker run -e JWT_SECRET=x o/shop\n"}))["JWT_SECRET"], "secret:shop/jwt-secret")
+
+
+def a_key_has_the_documented_form() -> None:
+    project = documented("", **{".env.example": "# Run: openssl rand -base64 24\nVAULT_KEY=\nMAPS_KEY=\n"
+                                "# exactly 32 characters\nENCRYPTION_KEY=\nDATA_ENCRYPTION_SECRET=\n"})
+    project.reports("VAULT_KEY: openssl rand -base64 24 |", "ENCRYPTION_KEY: openssl rand -hex 16 |", '"env": MAPS_KEY\n')
+    check("generate_secrets: [shop/data-encryption-secret]" in project.text, project.text)
+
+
+def a_table_and_compose_say_what_is_required() -> None:
+    project = documented("| Name | Required | Use |\n|---|---|---|\n| `SHOP_OWNER` | Yes | Owner |\n| `SHOP_COLOR` | No | Color |\n"
+                         "| `SHOP_RELAY` | Yes | Only if mail is on |\n")
+    equal(env(project), {"SHOP_OWNER": "secret:shop/shop-owner"})
+    project = documented("", **{"compose.yaml": "services: {shop: {build: ., environment: ['OWNER=${OWNER:?}', 'COLOR=${COLOR}']}}"})
+    equal(env(project), {"OWNER": "secret:shop/owner"})
+
+
+def the_first_login_is_required_even_in_a_comment() -> None:
+    project = documented("", **{".env.example": "# SHOP_INITIAL_ADMIN_EMAIL=a@b.c\n# SHOP_INITIAL_ADMIN_PASSWORD=x\n"})
+    equal(set(env(project)), {"SHOP_INITIAL_ADMIN_EMAIL", "SHOP_INITIAL_ADMIN_PASSWORD"})
+
+
+def any_document_may_name_the_address() -> None:
+    equal(env(documented("| `SHOP_BASE_URL` | The address | `http://localhost:8000` |\n")), {"SHOP_BASE_URL": ADDRESS})
+    equal(env(documented("", **{".github/workflows/test.yml": "env:\n  SHOP_PUBLICURL: http://127.0.0.1:1\n"})), {"SHOP_PUBLICURL": ADDRESS})
+    equal(env(documented("", **{".env.example": "APP_URL=https://your-own-shop.net\n"})), {"APP_URL": ADDRESS})
+
+
+def a_commented_path_into_a_volume_is_set() -> None:
+    project = documented("", **{"Dockerfile": DOCKERFILE + "VOLUME /store\n", ".env.example": "# DB_FILE=/store/a.db\n# DATA_LOG=/other\n"})
+    equal(env(project), {"DB_FILE": "/store/a.db"})
+
+
+def a_health_check_that_cannot_pass_is_replaced() -> None:
+    probe = "HEALTHCHECK CMD curl -f http://localhost:8000/up\n"
+    service = Project({"Dockerfile": DOCKERFILE + probe}).services["shop"]
+    equal((service["container"]["healthcheck"], service["health"]["ready"]["get"]), (False, "/up"))
+    check("healthcheck" not in Project({"Dockerfile": DOCKERFILE + "RUN apt-get install curl\n" + probe}).text, "curl is installed")
+    project = Project({**GO, "health.go": "package main\nvar target = cfg.PublicURL\n", "Dockerfile": DOCKERFILE + "HEALTHCHECK CMD shop check\n"})
+    project.reports("it may request the public address")
+
+
+def the_copy_of_a_sample_gets_its_values() -> None:
+    project = Project({"package.json": '{"scripts": {"start": "node a.js"}, "dependencies": {"express": "5", "mongoose": "8"}}',
+                       "a.js": 'read("config.toml")\n', ".gitignore": "config.toml\n",
+                       "config.example.toml": 'domain = "localhost:3000"\nstore = "mongodb://localhost/a"\n'})
+    project.reports("In config.toml, set domain to shop.example.com; store to mongodb://app:PASSWORD@mongo:27017/app")
+    project = Project({"Dockerfile": DOCKERFILE + "ENV SETUP=/config/shop.cfg\nVOLUME /config\n", "contrib/shop.sample.cfg": "a = b\n"})
+    project.reports("Copy contrib/shop.sample.cfg to volume-settings/shop.cfg")
+
+
+def a_client_without_a_host_variable_gets_the_new_login() -> None:
+    login = "{POSTGRES_USER: old, POSTGRES_PASSWORD: old}"
+    project = Project({"Dockerfile": DOCKERFILE, **GO, "db.go": 'package main\nvar url = os.Getenv("DATABASE_URL")\n', "compose.yaml":
+                       f"services:\n  shop: {{build: ., environment: {login}, depends_on: [db]}}\n  db: {{image: postgres, environment: {login}}}\n"})
+    equal(env(project)["POSTGRES_PASSWORD"], "secret:db-password")
+
+
+def the_usable_dockerfile_is_chosen() -> None:
+    project = Project({**GO, "Dockerfile": "FROM golang\nRUN true\n", "deploy/source.Dockerfile": DOCKERFILE})
+    equal(project.services["shop"]["build"]["file"], "deploy/source.Dockerfile")
+    Project({**spring("", "<artifactId>spring-boot-starter-web</artifactId>"),
+             "Dockerfile": 'FROM java:8\nCOPY target/a.jar /\nCMD ["java", "-jar", "/a.jar"]\n'}).reports("no longer maintained")
+    Project({**{f"server/{name}": text for name, text in GO.items()},
+             "Dockerfile": 'FROM alpine\nCOPY out/shop-${TARGETARCH} /shop\nCMD ["/shop"]\n'}).reports("a release tool builds")
+
+
+def a_copied_binary_with_cgo_is_static() -> None:
+    project = Project({**GO, "go.mod": "module shop\nrequire github.com/mattn/go-sqlite3 v1.14.0\n",
+                       "Dockerfile": 'FROM scratch\nCOPY shop /shop\nCMD ["/shop"]\n'})
+    check("-extldflags=-static" in project.text, project.text)
+
+
+if __name__ == "__main__":
+    with HOME:
+        sys.exit(run_cases([
+            the_database_of_every_example_is_added,
+            the_first_complete_example_counts,
+            plain_arguments_are_copied,
+            a_process_gets_the_keys_of_the_documented_image,
+            a_key_has_the_documented_form,
+            a_table_and_compose_say_what_is_required,
+            the_first_login_is_required_even_in_a_comment,
+            any_document_may_name_the_address,
+            a_commented_path_into_a_volume_is_set,
+            a_health_check_that_cannot_pass_is_replaced,
+            the_copy_of_a_sample_gets_its_values,
+            a_client_without_a_host_variable_gets_the_new_login,
+            the_usable_dockerfile_is_chosen,
+            a_copied_binary_with_cgo_is_static]))
