@@ -1,6 +1,7 @@
 /* Validates and interprets the push settings of a project, and the build settings of the cluster.
- * Both are JSON objects, which docs/guides/git-push.md describes. All functions but the two checks
- * expect settings that have passed their check. NULL counts as an empty object. */
+ * Both are JSON objects, which docs/guides/git-push.md and docs/reference/builds.md describe. All
+ * functions but the two checks expect settings that have passed their check. NULL counts as an
+ * empty object. */
 #ifndef PUSH_SETTINGS_PUSH_SETTINGS_H
 #define PUSH_SETTINGS_PUSH_SETTINGS_H
 
