@@ -42,10 +42,22 @@ Require all denied
 END
 }
 
+# The gateway does TLS, so an application would otherwise build links with "http" or with the port 80.
+print_php_prelude() {
+    cat <<'END'
+<?php
+if (isset($_SERVER['HTTP_X_FORWARDED_PROTO']) && $_SERVER['HTTP_X_FORWARDED_PROTO'] === 'https') {
+    $_SERVER['HTTPS'] = 'on';
+    $_SERVER['REQUEST_SCHEME'] = 'https';
+    $_SERVER['SERVER_PORT'] = preg_match('/:\d+$/', $_SERVER['HTTP_HOST']) ? substr(strrchr($_SERVER['HTTP_HOST'], ':'), 1) : '443';
+}
+END
+}
+
 entrypoint=$(find_instruction "$1" ENTRYPOINT)
 command=$(find_instruction "$1" CMD)
 user=$(find_instruction "$1" USER)
-apache=/etc/apache2/conf-enabled
+apache=/etc/apache2/conf-enabled php=/usr/local/etc/php
 start="sh $home/keep.sh $home/release $2${3:+ sh $home/migrate.sh}"
 keep=\"$(echo "$start" | sed 's/ /", "/g')\"
 {
@@ -53,7 +65,10 @@ keep=\"$(echo "$start" | sed 's/ /", "/g')\"
     echo
     # The image's user must be able to replace all files in the volume, which starts with the owners of the image.
     [ -z "$user" ] || printf 'USER 0\nRUN chown -R %s %s\n' "$user" "$2"
-    printf 'RUN [ ! -w %s ] || %s\n' "$apache" "$(print_apache_rules "$2" | write_file "$apache/flotilla-keep.conf")"
+    # The image's own settings of PHP come later, and override this one. With open_basedir, PHP could not read the prelude.
+    printf 'RUN set -e; [ ! -w %s/conf.d ] || grep -rqs ^open_basedir %s || { %s; echo auto_prepend_file=%s >%s; }; ' "$php" "$php" \
+        "$(print_php_prelude | write_file "$php/flotilla.php")" "$php/flotilla.php" "$php/conf.d/00-flotilla.ini"
+    printf '[ ! -w %s ] || %s\n' "$apache" "$(print_apache_rules "$2" | write_file "$apache/flotilla-keep.conf")"
     [ -z "$user" ] || printf 'USER %s\n' "$user"
     printf 'RUN mkdir -p %s && cp -a %s/. %s/release && %s\n' "$home" "$2" "$home" "$(write_file "$home/keep.sh" <.flotilla/keep.sh)"
     [ -z "$3" ] || printf 'RUN %s\n' "$(printf '(%s\n) && exec "$@"\n' "$3" | write_file "$home/migrate.sh")"
