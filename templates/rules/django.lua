@@ -94,7 +94,7 @@ function django.find_asgi_application(m)
   if module then
     return module .. ":" .. name
   end
-  local package = re.match(m.django.wsgi, [[^([\w.]+)\.wsgi$]])
+  local package = re.match(m.django.wsgi, [[^([\w.]+)\.wsgi$]]) or re.match(m.django.settings, [[^(\w+)\.]])
   local has_file = package
     and m:find(m.django.root .. to_path(package) .. "/asgi.py", [[setdefault\(["']DJANGO_SETTINGS_MODULE]])
   return has_file and package .. ".asgi:application" or nil

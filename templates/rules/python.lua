@@ -12,6 +12,7 @@ local python = {}
 local UVICORN = "python3 -m uvicorn flotilla_asgi:app --host $HOST --port $PORT --no-proxy-headers --no-access-log "
   .. "--timeout-keep-alive 75"
 local ASSIGNS = [[^([A-Za-z_]\w*)[^=(]*=[ a-z_.]*]]
+local IMPORTS_APPLICATION = "^from [a-z_.]+ import (?:.*, *)?(app|application) *(?:,|#|$)"
 local FACTORY = [[^def (create_app|make_app|get_app|create_application|get_application)\((?:[^,)]*=[^)]*)?\)]]
 local SERVES = [[\b(?:tornado|aiohttp|bottle|cherrypy|waitress|uvicorn|twisted|http\.server|wsgiref|falcon|pyramid|flask|nicegui)\b]]
 -- The packages of modules that small projects often import without a list of requirements. A name is never guessed,
@@ -22,6 +23,10 @@ local SAME_NAME = "flask_(?:sqlalchemy|login|wtf|migrate|bcrypt|cors|mail|sessio
 local OTHER_NAME = { dotenv = "python-dotenv", PIL = "pillow", yaml = "pyyaml", jwt = "pyjwt", bs4 = "beautifulsoup4",
   psycopg2 = "psycopg2-binary", dateutil = "python-dateutil", slugify = "python-slugify", mysql = "mysql-connector-python" }
 local REQUIREMENTS = "{requirements.txt,requirements/,pyproject.toml,Pipfile,setup.py}"
+local DOCUMENTS = "{,../,docs/}{README,readme,INSTALL,install,installation}.{md,rst}"
+local CREATES_ACCOUNT = "(?:create|add|make|new|init)[_-]?(?:super|admin[_-]?)?(?:user|admin)|users?[ _-]?(?:add|create)"
+local DOCUMENTED_COMMAND = [[(?:\./)?([\w/-]+(?:\.py)?) +(]] .. CREATES_ACCOUNT .. "|setup|init)( [^`]*|`|$)"
+local FLASK_COMMAND = [=[\bcli\.command\((?:["']([\w-]+)["'])?.*\n((?:[ \t]*[@)"'].*\n)*)[ \t]*def (\w+)]=]
 local DRIVERS = "psycopg|asyncpg|pg8000|mysql"
 local ORM = "sql(?:alchemy|model)"
 
@@ -108,6 +113,12 @@ local function serve_asgi(m, application)
   m.python.packages:add("uvicorn")
 end
 
+-- The package that has the project's name is searched even if other folders are modules of their own.
+local function source_dirs(m)
+  local dirs, package = modules.python_dirs(m), text.variable(data.text(m.pyproject, "project", "name") or m.folder):lower()
+  return dirs == "" and ("{,%s/,src/%s/}"):format(package, package) or dirs
+end
+
 -- Each of the following functions returns the file that defines the application, and the expression for it.
 
 local function find_factory(m, glob)
@@ -152,9 +163,11 @@ local function find_in_server(m, glob, pattern)
 end
 
 local function find_wsgi(m, framework)
-  local dirs, creates = modules.python_dirs(m), ASSIGNS .. "(?:" .. framework .. [[|create_app|make_app)\(]]
+  local dirs, creates = source_dirs(m), ASSIGNS .. "(?:" .. framework .. [[|create_app|make_app)\(]]
   for _, search in ipairs({
-    { "{wsgi,main,run,server,application}.py", "^from [a-z_.]+ import (?:.*, *)?(app|application) *(?:,|#|$)" },
+    { "{wsgi,main,run,server,application}.py", IMPORTS_APPLICATION },
+    { dirs .. "wsgi.py", [[^(?:\w+, *)?(app|application) *=]] },
+    { "app.py", IMPORTS_APPLICATION },
     { "{wsgi,app,main,server,application,run,*}.py", creates },
     { dirs .. "{wsgi,__init__,app,main,*}.py", creates },
   }) do
@@ -240,13 +253,22 @@ local function serve_application(m, application)
   m.command = ("python3 -m gunicorn %s --bind $HOST:$PORT %s --keep-alive 75"):format(target, gunicorn_options(m, application))
 end
 
+local function read_scripts(m)
+  return data.flatten(m.pyproject, "project", "scripts") .. data.flatten(m.pyproject, "tool", "poetry", "scripts")
+    .. (re.match(m:read_all("setup.{py,cfg}"), [[console_scripts.*\n?.*]]) or "")
+end
+
+local function call_script(module, entry)
+  return ('python3 -c "import sys, %s as m; sys.exit(m.%s())"'):format(module, entry)
+end
+
 local function find_program(m)
   local streamlit = m:find("{,app/,src/}{streamlit_app,app,main,Home,*}.py", "^import streamlit")
   local gradio = re.has(m.source, [[^(?:import|from) gradio\b]]) and m:find("{,app/,src/}{app,main,run,*}.py", [[\.launch\(]])
   local program = m:find("{main.py,app.py,server.py,*_server.py,bot.py,worker.py}")
-  local scripts = data.flatten(m.pyproject, "project", "scripts") .. data.flatten(m.pyproject, "tool", "poetry", "scripts")
-    .. (re.match(m:read_all("setup.{py,cfg}"), [[console_scripts.*\n?.*]]) or "")
-  local script, entry = re.match(m.is_top and re.has(m.source, SERVES) and scripts or nil, [[= *([\w.]+):(\w+)]])
+  local serves = m.is_top and re.has(m.source, SERVES)
+  local script, entry = re.match(serves and read_scripts(m) or nil, [[= *([\w.]+):(\w+)]])
+  local package = serves and m:find("{,src/}*/__main__.py", SERVES)
   if streamlit then
     m.description, m.health = "a Streamlit project", "/_stcore/health"
     m.command = ("python3 -m streamlit run %s --server.address $HOST --server.port $PORT --server.headless true "
@@ -268,9 +290,12 @@ local function find_program(m)
   elseif script and not m.is_parent and not m.member_of then
     local subcommand = re.match(m.source, [=[(?:add_parser|\.command)\(["'](serve|server|runserver|run|start|web|http)["']]=])
       or re.match(m.source, [[\.command\(\)\n(?:[@ )].*\n)*def (serve|server|runserver|run|start|web|http)\(]])
-    m.command = ('python3 -c "import sys, %s as m; sys.exit(m.%s())"%s'):format(script, entry, subcommand and " " .. subcommand or "")
+    m.command = call_script(script, entry) .. (subcommand and " " .. subcommand or "")
     m:why("Its console script is %s:%s.", script, entry)
     m.python.has_own_server = true
+  elseif package and not m.is_parent and not m.member_of then
+    m.command, m.python.has_own_server = "python3 -m " .. package:match("([^/]+)/__main__"), true
+    m:why("%s starts its server.", package)
   else
     m.kind, m.is_library = nil, true
     if not m.is_parent and not m.member_of then
@@ -279,11 +304,20 @@ local function find_program(m)
   end
 end
 
+-- Such a history was begun after the tables existed, and fails in an empty database.
+local function migrations_expect_tables(m)
+  local first = m:find("{migrations,alembic}/versions/*.py", [[^down_revision\b.*= *None]])
+  local upgrade = first and m:read(first):gsub("def downgrade.*", "")
+  return re.has(upgrade, [[\.(?:add|alter|drop)_column\(]]) and not re.has(upgrade:lower(), "create.(?:table|all)|has_table|inspect")
+end
+
 local function find_migrations(m, application)
   local script = m:find("{,scripts/}prestart.sh", "alembic upgrade")
   if script then
     m.release, m.has_own_release = "bash " .. script, true
     m:why("%s prepares the database before each release.", script)
+  elseif migrations_expect_tables(m) then
+    m:why("Its migrations do not run, because the first one changes tables that none creates.")
   elseif application and not application.is_asgi and depends_on(m, "flask.migrate") and m:find("migrations/env.py") then
     -- Flask has the option --app only since version 2.2.
     m.release = ("FLASK_APP=%s python3 -m flask db upgrade"):format(application.module)
@@ -324,6 +358,34 @@ local function prepare_flask(m, application)
   end
 end
 
+-- Returns the command for a program that the documentation names, or nil if the program is not the project's.
+local function translate_program(m, program)
+  local module, entry = re.match(read_scripts(m), [=[(?:^|["' ])]=] .. re.quote(program) .. [[ *= *([\w.]+):(\w+)]])
+  if program:find("manage%.py$") then
+    return "python3 " .. (m.django and m.django.manage or program)
+  elseif program == "flask" then
+    return m.python.module and ("FLASK_APP=%s python3 -m flask"):format(m.python.module)
+  end
+  return module and call_script(module, entry)
+end
+
+-- Without a page for signing up, nobody can use the application until one of its commands has created an account.
+local function find_account_command(m)
+  for program, action, rest in re.each(m:read_all(DOCUMENTS), DOCUMENTED_COMMAND) do
+    local command = translate_program(m, program)
+    if command and (re.has(action, CREATES_ACCOUNT) or re.has(rest, " (?:-p|--password) ")) then
+      return ("%s %s%s"):format(command, action, re.replace(rest, [[<([\w-]+)>]], string.upper):match("^[%w @.=_-]*"):gsub(" +$", ""))
+    end
+  end
+  for name, options, procedure in re.each(m.python.module and m.source, FLASK_COMMAND) do
+    name = name ~= "" and name or procedure:gsub("_", "-")
+    if options:find("password") and re.has(name, "^(?:admin|setup|init.*|" .. CREATES_ACCOUNT .. ")$") then
+      return translate_program(m, "flask") .. " " .. name
+    end
+  end
+  return nil
+end
+
 local function describe_without_django(m)
   local application = find_application(m)
   m.description, m.kind = "a Python project", "python"
@@ -331,6 +393,7 @@ local function describe_without_django(m)
     m:why("%s defines the application.", application.path)
     drop_development_server(m, application)
     application.module, m.python.framework = module_of(m, application.path), application.framework
+    m.python.module = re.has(application.framework, "Flask") and application.module or nil
   end
   if not m.command and application then
     serve_application(m, application)
@@ -525,6 +588,7 @@ local function describe_release(m)
   add_packages(m)
   local packages = m.python.packages
   m.migration = m.release
+  m.python.account_command = not m.process and not m.is_worker and find_account_command(m) or nil
   if not lists_packages(m) and #packages == 0 then
     m.kind = "plain"
     return

@@ -1,4 +1,4 @@
--- Finds how a program's tables are created, if the program does not do that when it starts.
+-- Finds how a program's tables and its first account are created, if the program does not do that when it starts.
 local data = require("data")
 local host = require("host")
 local re = require("re")
@@ -53,6 +53,11 @@ local function find_schema_files(m)
   return #migrations > 0 and (not best or migrations:has(best)) and migrations or Set.new(best or found[1])
 end
 
+local function quote_path(m, path)
+  path = text.normalize_path(m.dir .. path)
+  return text.is_safe_word(path) and path or "'" .. path:gsub("%c", "?"):gsub("'", [['\'']]) .. "'"
+end
+
 -- "flotilla backups load" takes only statements for the database that it creates.
 local function ask_to_remove_other_databases(m, path)
   local numbers, number = {}, 0
@@ -61,13 +66,14 @@ local function ask_to_remove_other_databases(m, path)
     numbers[#numbers + 1] = re.has(line:sub(1, 80):lower(), ANOTHER_DATABASE) and number or nil
   end
   if #numbers > 0 then
-    m:add_step("In %s, remove the statements about other databases and users, which begin at these lines: %s", m.dir .. path,
+    m:add_step("In %s, remove the statements about other databases and users, which begin at these lines: %s", quote_path(m, path),
       table.concat(numbers, ", "))
   end
 end
 
 local function creates_tables(m)
   return m.release or m.migration or m.django or m.framework or m.project.has_migration_job or m.env.SPRING_JPA_HIBERNATE_DDLAUTO
+    or re.has(m.steps:lines(), "^In the installer")
     or m:find("{,*/}{install,setup}{.php,/*.php}") or re.has(m.libraries, "flyway|liquibase|migrat|goose|prisma|drizzle")
     or re.has(m.settings, [[ddl-auto=(?:update|create)|sql\.init|initializ]]) or re.has(m.command, "tables=True|-m flotilla_flask")
     or re.has(m.source,
@@ -75,8 +81,26 @@ local function creates_tables(m)
       .. [[\bmigrate[.!]|\.createTable]])
 end
 
+-- The command must run where the server does, which may be a copy on a volume. An image's script may have run it already.
+local function name_first_account(m)
+  local command, start = m.python and m.python.account_command, {}
+  if not command or m.image and m:find("{,*/,*/*/}*{entrypoint,start}*", "createsuperuser") then
+    return
+  end
+  for part in re.each(not m.image and m.command or nil, [[\b(?:cd [\w./-]+|export HOME=\$PWD) && ]]) do
+    start[#start + 1] = part
+  end
+  if m.image and m.django then
+    command = command:gsub("^python3 %S+", re.match(m.release, [[python3 [\w/-]*manage\.py]]) or "%0")
+  end
+  command = table.concat(start) .. command
+  m.project.late_steps:add(("After the deployment, create the first account of %s, with a name and a password of your own: flotilla "
+    .. "exec %s -- %s"):format(m.name, m.name, re.has(command, "&&|^FLASK_APP") and "sh -c '" .. command .. "'" or command))
+end
+
 -- The tables must exist before the first release, whose page would fail without them.
 function tables.name_schema(m)
+  name_first_account(m)
   if not m.database or m.process then
     return
   elseif m.setup and not re.has(m.command, "tables=True|-m flotilla_flask") then
@@ -84,8 +108,8 @@ function tables.name_schema(m)
       .. "that, and deploy again at once", m.name, m.setup)
     return
   end
-  local files = creates_tables(m) and {} or find_schema_files(m)
-  local readme = #files == 0 and not creates_tables(m) and m:find("{README,readme}.md", CREATES)
+  local files = m.schema_files or creates_tables(m) and {} or find_schema_files(m)
+  local readme = #files == 0 and not m.schema_files and not creates_tables(m) and m:find("{README,readme}.md", CREATES)
   if #files == 0 and not readme then
     if re.has(m.libraries, "data.jpa") and not creates_tables(m) and not re.has(m.settings, "ddl-auto=") then
       m:provide("SPRING_JPA_HIBERNATE_DDLAUTO", "update")
@@ -98,10 +122,10 @@ function tables.name_schema(m)
   if readme then
     m:add_step("Save the statements of %s that create tables as schema.sql", m.dir .. readme)
   elseif #files > 1 then
-    m:add_step("Join the migrations: cat %s >schema.sql", table.concat(files:map(function(path) return m.dir .. path end), " "))
+    m:add_step("Join the SQL files: cat %s >schema.sql", table.concat(files:map(function(path) return quote_path(m, path) end), " "))
   end
   m.project.late_steps:add("Start the database: flotilla deploy --only db",
-    ("Create the tables of %s: flotilla backups load db %s"):format(m.name, #files == 1 and m.dir .. files[1] or "schema.sql"))
+    ("Create the tables of %s: flotilla backups load db %s"):format(m.name, #files == 1 and quote_path(m, files[1]) or "schema.sql"))
 end
 
 return tables

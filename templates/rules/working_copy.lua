@@ -8,7 +8,7 @@ local text = require("text")
 local working_copy = {}
 
 working_copy.USES_HOME = [[os\.User(?:Home|Config)Dir\(|\bgap\.User\b|xdg\.Data|\bhomedir\(\)|Path\.home\(|]]
-  .. [[expanduser\(["']~|user_data_(?:dir|path)|"user\.home"]]
+  .. [[\bexpanduser\(|\bXDG_DATA_HOME\b|user_data_(?:dir|path)|"user\.home"]]
 
 local WRITES = table.concat({
   [[\b(?:os|ioutil)\.(?:WriteFile|Create)\(|\b(?:bb?olt|badger|leveldb|buntdb|bitcask|storm|pebble)\.Open]],
@@ -32,7 +32,7 @@ local CREATES = table.concat({
 local UPLOADS = [=[\bdiskStorage\(|\bmulter\(\{ *dest|["'](?:express-)?formidable["']|\.mv\(|\bsecure_filename\(|\bflask_uploads\b|]=]
   .. [[\.save\(os\.path|SaveUploadedFile\(|\.SaveFile\(|\.transferTo\(|\bmove_uploaded_file\(]]
 -- Such a line writes to a place that each instance has anyway.
-local HAS_PLACE = [[.*(?:\binstance_path\b|/tmp\b|[tT]e?mp[dD]ir|\btempfile\b|["'](?:\./)?(?:logs?|tmp)["'/]).*]]
+local HAS_PLACE = [[.*(?:\binstance_path(?:\)|, *exist_ok)|/tmp\b|[tT]e?mp[dD]ir|\btempfile\b|["'](?:\./)?(?:logs?|tmp)["'/]).*]]
 local KNOWS_ITS_PLACE = [[\b(?:VOLUME_[A-Z]+|STATE_DIRECTORY)\b]]
 
 local function has_call(m, calls)

@@ -202,6 +202,42 @@ def a_server_gets_the_site_that_it_serves_from_outside_its_directory() -> None:
     check(set(web["include"]) >= {"shop/.flotilla", "build"} and web["volumes"] == ["shop-data:shop/.flotilla/data"], web)
 
 
+def the_file_that_completes_the_application_is_served() -> None:
+    rows: list[tuple[dict[str, str | bytes], str]] = [
+        ({"shop/core.py": FLASK, "app.py": "from shop.core import app\nimport shop.views"}, "gunicorn app:app "),
+        ({"shop/core.py": FLASK, "shop/wsgi.py": "settings, app = configure()"}, "gunicorn shop.wsgi:app "),
+        ({"src/shop/app.py": "def create_app():\n    return Flask(__name__)", "checks/requirements.txt": ""}, "shop.app:create_app()"),
+        ({"shop/__main__.py": "import aiohttp"}, "python3 -m shop"),
+        ({"manage.py": MANAGE, "requirements.txt": "uvicorn", "config/asgi.py": MANAGE}, "-m uvicorn ")]
+    for files, command in rows:
+        check(command in (actual := Project({"requirements.txt": "", **files}).web["run"]), (files, actual))
+
+
+def the_command_for_the_first_account_is_named() -> None:
+    command = "@app.cli.command()\n@click.password_option()\ndef %s(password):\n    pass\n"
+    script = '[project.scripts]\nshopctl = "app:main"\n'
+    rows: list[tuple[dict[str, str | bytes], str]] = [
+        ({"manage.py": MANAGE, "README.md": "$ uv run python ./manage.py createsuperuser"}, "-- python3 manage.py createsuperuser\n"),
+        ({"app.py": FLASK + command % "reset_user" + command % "add_user"}, "-- sh -c 'FLASK_APP=app python3 -m flask add-user'\n"),
+        ({"app.py": FLASK + "open(os.path.expanduser(path), 'w')", "pyproject.toml": script, "README.md": "Run `shopctl user add <name>` once."},
+         """-- sh -c 'cd flotilla-data/app && export HOME=$PWD && python3 -c "import sys, app as m; sys.exit(m.main())" user add NAME'\n""")]
+    for files, step in rows:
+        check(step in (report := Project(files).report), report)
+    check("first account" not in Project({"app.py": FLASK, "README.md": "sudo adduser shop\nflask init"}).report, "the command of another program")
+
+
+def migrations_that_expect_tables_do_not_run() -> None:
+    for upgrade, runs in ("op.add_column('a')", False), ("op.create_table('a')\nop.add_column('a')", True):
+        web = Project({"app.py": "from flask_sqlalchemy import SQLAlchemy\n" + FLASK, "requirements.txt": "flask-migrate", "migrations/env.py": "",
+                       "migrations/versions/1.py": f"down_revision = None\n{upgrade}"}).web
+        check(bool(web.get("release")) == runs and ("tables=True" in web["run"]) != runs, web)
+
+
+def files_in_the_instance_directory_are_kept() -> None:
+    for code, is_kept in ("open(os.path.join(app.instance_path, name), 'w')", True), ("os.makedirs(app.instance_path, exist_ok=True)", False):
+        check(bool((web := Project({"app.py": FLASK + code}).web).get("volumes")) == is_kept, web)
+
+
 if __name__ == "__main__":
     with HOME:
         sys.exit(run_cases([a_driver_for_development_selects_no_database, old_versions_of_flask_can_migrate,
@@ -210,4 +246,6 @@ if __name__ == "__main__":
                             split_settings_name_their_variables_and_celery_gets_services, variables_get_the_parts_of_the_added_database,
                             sqlite_files_are_kept_in_a_volume, a_lock_file_comes_before_requirements, requirements_are_read_as_tools_save_them,
                             a_python_that_cannot_be_supplied_is_reported, an_embedded_front_end_calls_its_own_origin,
-                            a_server_gets_the_site_that_it_serves_from_outside_its_directory, old_packages_get_what_they_expect]))
+                            a_server_gets_the_site_that_it_serves_from_outside_its_directory, old_packages_get_what_they_expect,
+                            the_file_that_completes_the_application_is_served, the_command_for_the_first_account_is_named,
+                            migrations_that_expect_tables_do_not_run, files_in_the_instance_directory_are_kept]))
