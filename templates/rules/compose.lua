@@ -11,6 +11,7 @@ local keys = require("keys")
 local re = require("re")
 local reader = require("compose_reader")
 local Set = require("set")
+local shell = require("shell")
 local text = require("text")
 local variables = require("variables")
 
@@ -44,6 +45,22 @@ local function relative_dir(project, path)
   return path and text.starts_with(path .. "/", project.root .. "/") and (path .. "/"):sub(#project.root + 2) or nil
 end
 
+-- Returns the build of an image such as "owner/shop-web" or "owner/shop/web", if the folder "web" has a Dockerfile.
+local function find_build_of_part(top, service)
+  local image = text.name((data.text(service, "image") or ""):gsub("[:@][^/]*$", "")):gsub("%-", "")
+  local part = image:match(top.project.id:gsub("%-", "") .. "(%w+)$")
+  for _, path in ipairs(part and not service.build and top:list("{*,apps/*,packages/*}/Dockerfile") or {}) do
+    local dir = text.dir(path)
+    if text.name(dir:match("([^/]*)/$")):gsub("%-", "") == part and text.is_safe_word(path) then
+      local build, is_from_top = data.new_map(), top:find(path, [[^COPY(?: --[^f][^ ]*)* (?:\./)?]] .. re.quote(dir:sub(1, -2)) .. "[/ ]")
+      data.put(build, "context", top.project.root .. (is_from_top and "" or "/" .. dir:sub(1, -2)))
+      data.put(build, "dockerfile", is_from_top and path or nil)
+      return build, path
+    end
+  end
+  return nil
+end
+
 -- A service that runs the published image of this repository is built from it instead, so that changes are deployed.
 local function build_own_images(top, model)
   local dockerfile, built = top:find("{Containerfile,Dockerfile}") or dockerfile_reader.find_elsewhere(top), {}
@@ -56,14 +73,23 @@ local function build_own_images(top, model)
       own_images:add(image)
     end
   end
-  if dockerfile and #own_images == 1 then
-    built[own_images[1]] = data.new_map()
-    data.put(built[own_images[1]], "context", top.project.root)
-    data.put(built[own_images[1]], "dockerfile", dockerfile ~= "Dockerfile" and dockerfile or nil)
+  local function replace(image, build, path)
+    built[image] = build
     top.project.notes:add(('The image %s seems to be this project\'s, so %s is built in its place. If it is not, replace '
-      .. '"build" with "image".'):format(own_images[1], dockerfile))
+      .. '"build" with "image".'):format(image, path))
+  end
+
+  if dockerfile and #own_images == 1 then
+    local build = data.new_map()
+    data.put(build, "context", top.project.root)
+    data.put(build, "dockerfile", dockerfile ~= "Dockerfile" and dockerfile or nil)
+    replace(own_images[1], build, dockerfile)
   end
   for _, service in data.entries(model.services) do
+    local build, path = find_build_of_part(top, service)
+    if build and not built[data.text(service, "image")] then
+      replace(data.text(service, "image"), build, path)
+    end
     data.put(service, "build", service.build or built[data.text(service, "image") or ""])
     service.image = not service.build and service.image or nil
   end
@@ -271,6 +297,17 @@ local function is_local_address(name, value)
     and not re.has(name, "OLLAMA|OPENAI|LLM|MEILI|INTERNAL") and re.has(value, [[^https?://(?:localhost|127\.0\.0\.1)\b]])
 end
 
+-- True for a local URL with the port of another service, which a developer's browser can reach.
+local function is_port_of_another(m, modules, value)
+  local port = re.match(value, [[^http://localhost:(\d+)]])
+  for _, other in pairs(port and modules or {}) do
+    if other ~= m and Set.new():extend(data.texts(other.declared.service, "expose")):has(port) then
+      return true
+    end
+  end
+  return false
+end
+
 -- No key of the repository is copied. The other passwords of a server that keeps its image are, since code has them too.
 local function take_variables(m, modules)
   local plain = data.new_map() -- The translator reads these for its guesses.
@@ -300,6 +337,9 @@ local function take_variables(m, modules)
       if is_confidential then
         m:add_step("flotilla.yaml has %s of %s from %s, which anyone with the repository knows: before you store real data, "
           .. "replace it with a secret%s", name, m.name, m.project.compose_file, name_copies_of_password(m, value))
+      elseif re.has(name, "API|BACKEND") and is_port_of_another(m, modules, value) then
+        m:add_step('%s of %s is %s, which a browser cannot reach: give the service behind that port a "route" with a host of its '
+          .. "own, and set the variable to its address", name, m.name, value)
       elseif variables.is_placeholder_host(value) then
         m:add_step('%s of %s is the placeholder %s: replace it under "env", or remove it', name, m.name, value)
       end
@@ -469,7 +509,19 @@ local function add_database_settings(project, model)
   end
 end
 
+-- No text of .env is used, so the directories that it chooses for mounts would be left behind without a word.
+local function name_local_directories(top)
+  local source = top:read_all(BASE) .. top:read_all(PRODUCTION)
+  for name, value in data.entries(shell.read_variables(top:read(".env"))) do
+    if re.has(value, [[^[.~]?/[\w./-]*$]]) and re.has(source, [[(?:- |\[|source: |device: )["']?\$\{?]] .. name .. [[\b]]) then
+      top.project.notes:add(('%s in .env mounts %s, but the volume starts empty. To copy that data, add "seed" to its service.')
+        :format(name, value))
+    end
+  end
+end
+
 local function take_services(project, model, published)
+  name_local_directories(project.modules[1])
   if project.declared_databases.db then
     add_database_settings(project, model)
   end

@@ -61,6 +61,17 @@ local function find_elsewhere(m, is_unbuildable)
   return path and (is_unbuildable or examples.read(m)[1]) and path or nil
 end
 
+-- True if the only Dockerfile of a workspace starts its one server, or is the image that the documentation runs.
+local function builds_whole_workspace(m, name)
+  local servers, has_other_image = 0, false
+  m.project:each(function(member)
+    servers = servers + (member.kind and not member.is_front_end and not member.site and not member.process and 1 or 0)
+    has_other_image = has_other_image or member:find("Dockerfile") ~= nil
+  end, function(member) return not member.is_top end)
+  return m.is_top and m.is_workspace and not m.project.entry and not has_other_image and declares_server(m, name)
+    and not re.has(reader.read(m, name).command, keys.DEVELOPMENT_COMMAND) and (servers == 1 or examples.read(m)[1] ~= nil)
+end
+
 -- A Dockerfile at the top builds the whole repository, unless a build or a workspace has several services.
 local function choose(m)
   local project = m.project
@@ -88,7 +99,8 @@ local function choose(m)
       m.dockerfile = name
     end
     project.notes:add("To deploy the parts of the repository as separate services instead, run: flotilla init --entry SERVICE")
-  elseif (m.is_parent and #project.candidates > 1) or re.has(m.problem, "Eureka") or m.is_served_front_end then
+  elseif m.is_parent and #project.candidates > 1 and not builds_whole_workspace(m, name) or re.has(m.problem, "Eureka")
+    or m.is_served_front_end then
     return
   elseif project.no_dockerfile then
     if not m.kind and not m.is_top and (not m.is_library or declares_server(m, name)) then
@@ -135,7 +147,21 @@ local function list_copied_programs(m, instructions, context_dir)
   return programs, servers
 end
 
--- An image without a compiler copies a binary. Only that of Go is built first, and without the hooks of its release tool.
+-- Returns GoReleaser's commands before and after the build of `path`, or nil if any of them needs more than Make.
+local function read_release_hooks(m, file, path)
+  local settings, before, after = m:read_settings(file), Set.new(), Set.new()
+  for key, command in re.each(settings, [[^(before\.hooks|builds\.hooks\.pre|builds\.hooks\.post)(?:\.cmd)?=(.*)]]) do
+    command = command:gsub("{{ *%.Path *}}", path)
+    if re.has(command, [[^make(?: [\w./=-]+)+$]]) then
+      (key:find("post") and after or before):add(m.cd .. command)
+    elseif not command:find("^go mod ") then
+      return nil
+    end
+  end
+  return not re.has(settings, [[hooks\.(?:\w+\.)?(?:dir|env)=]]) and before or nil, after
+end
+
+-- An image without a compiler copies a binary. Only that of Go is built first.
 local function provide_binaries(m, instructions, context_dir)
   local programs, servers = list_copied_programs(m, instructions, context_dir)
   local has_build = #m.build > 0
@@ -144,11 +170,14 @@ local function provide_binaries(m, instructions, context_dir)
     if m.go and m.go.package and servers:has(source) then
       -- The image may have another C library than this machine, or none.
       local build = m.go.cgo == "" and "CGO_ENABLED=0 go build" or m.go.cgo .. "go build -tags netgo,osusergo -ldflags=-extldflags=-static"
-      m.build:add(("%sGOOS=linux GOARCH=$FLOTILLA_ARCH %s -o %s %s"):format(m.cd, build, path, m.go.package))
-      m:why("The %s copies the binary %s, so that is built first.", m.dockerfile, source)
       local release_file = m:find("{.,}goreleaser.{yml,yaml}", RELEASE_HOOK)
-      m.steps:add(release_file and ('%s builds %s with further commands, without which it may not work: add those of its "hooks" '
-        .. 'to "prepare"'):format(m.dir .. release_file, source))
+      local before, after = read_release_hooks(m, release_file or ".goreleaser.yml", path)
+      m.build:extend(before and not m.builds_front_end and before or {})
+      m.build:add(("%sGOOS=linux GOARCH=$FLOTILLA_ARCH %s -o %s %s"):format(m.cd, build, path, m.go.package))
+      m.build:extend(before and after or {})
+      m:why("The %s copies the binary %s, so that is built first.", m.dockerfile, source)
+      m.steps:add(release_file and not before and ('%s builds %s with further commands, without which it may not work: add those of '
+        .. 'its "hooks" to "prepare"'):format(m.dir .. release_file, source) or nil)
     elseif not has_build and not m:find(path) then
       m:add_step('%s copies %s, which the repository does not have and no stage builds: add the command that builds it for Linux '
         .. 'under "prepare"', m.dir .. m.dockerfile, source)

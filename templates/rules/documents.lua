@@ -7,16 +7,22 @@ local text = require("text")
 
 local documents = {}
 
-local FILES = "{README.md,readme.md,INSTALL.md,DOCKER.md,CONFIG*.md,{.env,env,*.env}{.,-,_}{example,sample,template,dist},"
+local FILES = "{{README,Readme,readme}.md,INSTALL.md,DOCKER.md,CONFIG*.md,{.env,env,*.env}{.,-,_}{example,sample,template,dist},"
   .. "{example,sample}.env,{compose,docker-compose}{,.example,.prod}.{yaml,yml},"
   .. "{docs,doc}/{,*/}{[iI]nstall*,[dD]ocker*,[sS]elf*[hH]ost*,[dD]eploy*,[cC]onfig*,[eE]nv*}.md}"
 local NAME = [[([A-Z][A-Z\d]*_[A-Z\d_]*)]]
 local RECIPE = [[\bopenssl rand -(?:hex|base64) \d{2,3}\b]]
-local CIPHER_KEY = "(?:^|_)(?:ENC|ENCRYPT|ENCRYPTION)_?(?:KEY|SECRET)$"
+local CIPHER_KEY = "(?:^|_)(?:ENC|CRYPT|CRYPTO|ENCRYPT|ENCRYPTION|HMAC)_?(?:KEY|SECRET)$"
 local FIRST_USER = "(?:DEFAULT|INIT|INITIAL|FIRST|BOOTSTRAP)_?(?:ADMIN|USER|SUPERUSER)(?:_USER)?_"
 
 local function read(m)
   return m:read_all(FILES) .. (not m.is_top and m:read_all(m.top .. FILES) or "")
+end
+
+-- True for a name that begins with that of the project or of its Go module. A library may read it without any trace in the code.
+local function is_own(m, name)
+  local first = name:match("^[^_]*")
+  return #first > 2 and re.has(text.variable(m.project.id .. "/" .. (m.go and m.go.import_path or "")), "(?:^|/)" .. first)
 end
 
 -- Returns the command that the documentation gives for a key, in the line of its variable or in the comments above.
@@ -30,7 +36,8 @@ end
 local function guess_recipe(source, name)
   local lines = re.match(source, [[^(?:[ \t]*#[^=]*\n)*.*\b]] .. re.quote(name) .. [[\b *[=:].*]])
   local value = re.match(lines, name .. [=[ *[=:] *["']?([^"' ]*)]=]) or ""
-  local is_short = #value == 32 or re.has((lines or ""):lower(), "32[ _-]?char") and not re.has(lines:lower(), "least|min|64")
+  local is_short = #value == 32 or re.has((lines or ""):lower(), "32[ _-]?(?:char|bytes?[ _-]long)")
+    and not re.has(lines:lower(), "least|min|64")
   return (#value == 44 and value:find("=$") or re.has((lines or ""):lower(), "base64|fernet")) and "openssl rand -base64 32"
     or is_short and "openssl rand -hex 16" or "openssl rand -hex 32"
 end
@@ -68,7 +75,7 @@ end
 -- Without these variables, which are often only comments, nobody can sign in, or the password is that of the repository.
 local function require_first_login(m, source)
   local prefix = re.match(source, [[^[-#| \t`]*((?:[A-Z]+_)?]] .. FIRST_USER .. [[)PASS(?:WORD)?\b]])
-  if prefix and (re.has(m.source .. m.settings, prefix .. "PASS") or not re.has(prefix, "^" .. FIRST_USER)) then
+  if prefix and (re.has(m.source .. m.settings, prefix .. "PASS") or is_own(m, prefix)) then
     for name in re.each(source, [[^[-#| \t`]*(]] .. prefix .. [[(?:EMAIL|USERNAME|NAME|PASS|PASSWORD))\b]]) do
       m.required:add(name)
     end
@@ -87,8 +94,8 @@ end
 
 function documents.apply(m)
   local source = read(m)
-  for _, name in ipairs(not m.process and list_required(m:read_all(m.top .. "{README,readme}.md")) or {}) do
-    local is_read = m.named:has(name) or text.starts_with(name, text.variable(m.project.id) .. "_") or m.source:find(name, 1, true)
+  for _, name in ipairs(not m.process and list_required(m:read_all(m.top .. "{README,Readme,readme}.md")) or {}) do
+    local is_read = m.named:has(name) or is_own(m, name) or m.source:find(name, 1, true)
     m.required:add(is_read and not keys.is_foreign(name) and not re.has(m.defaults[name], ".") and name or nil)
   end
   if not m.process then

@@ -12,7 +12,7 @@ local text = require("text")
 
 local examples = {}
 
-local DOCUMENTS = "{README.md,readme.md,README.rst,README,INSTALL.md,DOCKER.md,"
+local DOCUMENTS = "{{README,Readme,readme}.md,README.rst,README,INSTALL.md,DOCKER.md,"
   .. "{docs,doc,docker,Docker}/{,*/}{README,[iI]nstall*,*[dD]ocker*,[sS]elf*[hH]ost*,[dD]eploy*,[gG]etting*,[qQ]uick*}.md,"
   .. "{*/*,*/*/*}/docker.md,{docs,docs/*,docs/*/*}/{install*,docker*}.rst}"
 local COMPOSE_DIRS = "{,docker/,Docker/,.docker/,docker/*/,Docker/*/,deploy/,compose/,contrib/,contrib/docker*/}"

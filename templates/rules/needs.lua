@@ -229,7 +229,9 @@ local function list_unknown_variables(m)
       keys.demand(m, name)
     end
   end
-  m.mentioned:extend(data.keys(m.kind ~= "image" and shell.read_variables(m:read(".env")))):extend(data.keys(m.example))
+  -- Without env_file, only Compose itself reads that file.
+  local listed = Set.new():extend(data.keys(m.kind ~= "image" and shell.read_variables(m:read(".env")))):extend(data.keys(m.example))
+  m.mentioned:extend(listed:map(function(name) return (not m.declared or m.declared.has_env_file or m.named:has(name)) and name or nil end))
   -- Where its authors have said what it needs, only a missing password or token could still matter.
   m.mentioned:extend(m.suspected:map(function(name)
     return (not m.declared and not m.examples[1] or keys.is_confidential(name) and not keys.is_foreign(name)) and name or nil

@@ -115,7 +115,8 @@ function variables.is_own_address(m, name, value)
   if value == "" then
     return re.has(name, prefix .. "(?:" .. url .. ")$|^" .. own_name(m) .. "_URL$")
   end
-  return re.has(name, prefix .. "(?:" .. url .. "|(?:(?:SERVER_)?(?:BASE|ROOT)_?|SERVER_|CLIENT_|FRONTEND_)?URL|SITE_ROOT|HOST)$")
+  return re.has(name, prefix .. "(?:" .. url .. "|(?:(?:SERVER_)?(?:BASE|ROOT)_?|SERVER_|CLIENT_|FRONTEND_)?URL|SITE_ROOT|HOST|"
+    .. "PUBLIC_ADDR(?:ESS)?)$")
     and re.has(value:lower(), "^https?://(?:" .. PLACEHOLDER_HOST .. [[)(?::\d+)?(?:/|$)]])
     and not (name:find("SERVER_URL$") and value:find("127.0.0.1", 1, true)) -- One part of the image calls another.
 end

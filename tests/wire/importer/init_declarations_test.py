@@ -990,7 +990,7 @@ def a_binary_that_no_stage_builds_gets_a_step() -> None:
     Project(image).reports("Dockerfile copies shop, which the repository does not have")
     check("does not have" not in Project({**image, "shop": "#!/bin/sh\n"}).report, "the repository has the program")
     Project({**image, "go.mod": "module shop\n", "main.go": "package main\nfunc main() {\n}\n",
-             ".goreleaser.yml": "builds:\n  - hooks:\n      post: make pack\n"}).reports(".goreleaser.yml builds shop with further commands")
+             ".goreleaser.yml": "builds:\n  - hooks:\n      post: ./pack.sh\n"}).reports(".goreleaser.yml builds shop with further commands")
 
 
 def the_packages_of_a_setup_cfg_are_used() -> None:

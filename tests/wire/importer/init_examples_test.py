@@ -65,6 +65,7 @@ def a_table_and_compose_say_what_is_required() -> None:
 def the_first_login_is_required_even_in_a_comment() -> None:
     project = documented("", **{".env.example": "# SHOP_INITIAL_ADMIN_EMAIL=a@b.c\n# SHOP_INITIAL_ADMIN_PASSWORD=x\n"})
     equal(set(env(project)), {"SHOP_INITIAL_ADMIN_EMAIL", "SHOP_INITIAL_ADMIN_PASSWORD"})
+    equal(env(documented("OTHER_INITIAL_ADMIN_PASSWORD=x\n")), {})
 
 
 def any_document_may_name_the_address() -> None:
@@ -118,6 +119,35 @@ def a_copied_binary_with_cgo_is_static() -> None:
     check("-extldflags=-static" in project.text, project.text)
 
 
+def the_make_targets_of_a_release_tool_are_run() -> None:
+    project = Project({**GO, "Dockerfile": 'FROM scratch\nCOPY shop /shop\nCMD ["/shop"]\n', ".goreleaser.yml":
+                       "before:\n  hooks:\n    - make pages\nbuilds:\n  - hooks:\n      post: make pack OUT={{ .Path }}\n"})
+    check(-1 < project.text.find("make pages") < project.text.find("go build") < project.text.find("make pack OUT=shop"), project.text)
+
+
+def the_only_dockerfile_of_a_workspace_is_used() -> None:
+    project = Project({"package.json": '{"workspaces": ["api", "web"]}', "Dockerfile": DOCKERFILE, "web/index.html": "",
+                       "api/package.json": '{"scripts": {"start": "node a.js"}, "dependencies": {"express": "5"}}', "api/a.js": "app.listen(1)",
+                       "web/package.json": '{"scripts": {"build": "vite build"}, "devDependencies": {"vite": "7"}}'})
+    equal([service["build"]["context"] for service in project.services.values()], ["."])
+
+
+def a_directory_that_the_local_env_file_mounts_is_named() -> None:
+    project = documented("", **{".env": "STORE=./kept\n", "compose.yaml": "services: {shop: {build: ., volumes: ['${STORE:-./data}:/data']}}"})
+    project.reports("STORE in .env mounts ./kept")
+    check("may need" not in project.report, project.report)
+
+
+def the_published_images_of_folders_are_built() -> None:
+    project = Project({"api/Dockerfile": DOCKERFILE, **{f"api/{name}": text for name, text in GO.items()},
+                       "web/Dockerfile": "FROM nginx\nCOPY web/ /site\n", "compose.yaml": """services:
+  api: {image: "o/shop-api:1", ports: ["8000:8000"]}
+  web: {image: o/shop/web, ports: ["80:80"], environment: [API_URL=http://localhost:8000]}
+"""})
+    equal((project.services["api"]["build"]["context"], project.services["web"]["build"]["file"]), ("api", "web/Dockerfile"))
+    project.reports("API_URL of web is http://localhost:8000, which a browser cannot reach")
+
+
 if __name__ == "__main__":
     with HOME:
         sys.exit(run_cases([
@@ -134,4 +164,8 @@ if __name__ == "__main__":
             the_copy_of_a_sample_gets_its_values,
             a_client_without_a_host_variable_gets_the_new_login,
             the_usable_dockerfile_is_chosen,
+            the_make_targets_of_a_release_tool_are_run,
+            the_only_dockerfile_of_a_workspace_is_used,
+            a_directory_that_the_local_env_file_mounts_is_named,
+            the_published_images_of_folders_are_built,
             a_copied_binary_with_cgo_is_static]))
