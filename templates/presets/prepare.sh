@@ -2,6 +2,7 @@
 # prepare.sh [--unpack] JAR_DIRECTORY CLASS_DIRECTORY [DIRECTORY]: copies or unpacks the newest executable JAR into
 # DIRECTORY, by default .flotilla/build. If JAR_DIRECTORY is "-", there is no JAR. Run by flotilla deploy.
 # If the project needs a newer Java than the 17 of Debian 12, the release also gets a runtime from this machine's JDK.
+# So does a project that is built with an older JDK, because its libraries may fail on the Java of the nodes.
 set -eu
 unpack=false
 if [ "$1" = --unpack ]; then
@@ -33,6 +34,11 @@ copy_jar() {
         fi
     done
     cp "$jar" "$build/app.jar"
+    # A JAR lacks these pages, and Spring Boot looks for them in the working directory.
+    if [ -d "${resources%resources}webapp" ] && [ "${jar##*.}" = jar ]; then
+        mkdir -p "$build/src/main"
+        cp -R "${resources%resources}webapp" "$build/src/main"
+    fi
     if $unpack; then
         mkdir "$build/app"
         (cd "$build/app" && "${JAVA_HOME:+$JAVA_HOME/bin/}jar" -xf ../app.jar)
@@ -45,7 +51,7 @@ rm -rf "$build"
 mkdir -p "$build"
 [ "$1" = - ] || copy_jar "$1"
 cp .flotilla/java.sh "$build"
-for helper in first-start.sh keep.sh; do
+for helper in first-start.sh keep.sh logback-console.xml; do
     [ ! -e .flotilla/$helper ] || cp .flotilla/$helper "$build"
 done
 
@@ -56,15 +62,32 @@ version=17
 echo $version >"$build/java-version"
 # The oldest Java on the nodes: 0 if one has none, and empty if they do not tell.
 oldest=$(echo "${FLOTILLA_RUNTIMES:-}" | tr ' ' '\n' | sed -n 's/^java=none$/0/p; s/^java=\([0-9]\)/\1/p' | sort -n | head -n 1)
-[ $version -gt 17 ] || [ $version -gt "${oldest:-17}" ] || exit 0
 
+# Sets $found to the version. Java 8 calls itself 1.8.
 is_new_enough() {
-    found=$("${1}java" -fullversion 2>&1 | sed -n 's/.* full version "\([0-9]*\).*/\1/p')
+    found=$("${1}java" -fullversion 2>&1 | sed -n 's/.* full version "\(1\.\)\{0,1\}\([0-9]*\).*/\2/p')
     [ "${found:-0}" -ge "$version" ]
 }
 
-# A toolchain of Gradle or Maven may have built the project with another JDK than the default one.
+# Java 8 has no jlink.
+copy_runtime() {
+    if [ -n "$bin" ] && [ ! -e "${bin}jlink" ] && [ -d "$bin../jre" ]; then
+        cp -RL "$bin../jre" "$build/vendor" || [ -x "$build/vendor/bin/java" ] # Links to optional files may be broken.
+    else
+        modules=$("${bin}java" --list-modules | sed 's/@.*//' |
+            grep -E '^(java\.|jdk\.(charsets|crypto|httpserver|jfr|localedata|management|naming|net|security|unsupported|zipfs))' | paste -sd,)
+        "${bin}jlink" --add-modules "$modules" --no-header-files --no-man-pages --output "$build/vendor"
+    fi
+}
+
 bin=${JAVA_HOME:+$JAVA_HOME/bin/}
+if is_new_enough "$bin" && [ "$found" -lt 17 ]; then
+    touch "$build/prefer-vendor"
+elif [ $version -le 17 ] && [ $version -le "${oldest:-17}" ]; then
+    exit 0
+fi
+
+# A toolchain of Gradle or Maven may have built the project with another JDK than the default one.
 if [ -z "$bin" ] && ! is_new_enough ""; then
     for jdk in /usr/lib/jvm/* "${GRADLE_USER_HOME:-${HOME:-}/.gradle}"/jdks/*; do
         if [ -x "$jdk/bin/jlink" ] && is_new_enough "$jdk/bin/"; then
@@ -75,11 +98,9 @@ if [ -z "$bin" ] && ! is_new_enough ""; then
 fi
 case " ${FLOTILLA_ARCHITECTURES:-$(uname -m)} " in
 *" $(uname -m) "*)
-    modules=$("${bin}java" --list-modules | sed 's/@.*//' |
-        grep -E '^(java\.|jdk\.(charsets|crypto|httpserver|jfr|localedata|management|naming|net|security|unsupported|zipfs))' | paste -sd,)
     if ! is_new_enough "$bin"; then
         echo "${bin}java is older than Java $version. To include a runtime, set JAVA_HOME to the JDK that builds the project." >&2
-    elif "${bin}jlink" --add-modules "$modules" --no-header-files --no-man-pages --output "$build/vendor"; then
+    elif copy_runtime; then
         echo "The project needs Java $version, so the release includes a Java runtime."
         exit 0
     fi

@@ -1,4 +1,4 @@
-helpers: [prepare.sh, java.sh, first-start.sh]
+helpers: [prepare.sh, java.sh, first-start.sh, logback-console.xml]
 dir: '{{prefix}}.flotilla/build'
 gitignore: 'false'
 env:

@@ -1,7 +1,9 @@
 -- Moves a database that is in memory by default, or in a file beside the code, to the directory of a volume.
 local data = require("data")
+local java = require("java")
 local keys = require("keys")
 local re = require("re")
+local spring_data = require("spring_data")
 local text = require("text")
 
 local embedded = {}
@@ -140,6 +142,12 @@ end
 function embedded.apply(project)
   project:each(function(m)
     name_volatile_store(m)
+    if m.java and m.build:lines():find(m.java.build, 1, true) then
+      java.name_requirements(m)
+    end
+    if m.spring then
+      spring_data.connect(m)
+    end
     if m.spring and re.has(m.settings, "ddl-auto=create") then
       m:provide("SPRING_JPA_HIBERNATE_DDLAUTO", "update")
       m:why("Hibernate would drop its tables at each start, so it only updates them.")
@@ -153,6 +161,10 @@ function embedded.apply(project)
       protect_h2(m)
     elseif not re.has(m.libraries, "psycopg|asyncpg|^pg$|lib/pq|pgx|mysql") then
       move_default_database(m)
+    end
+    if m.spring then
+      spring_data.move_directories(m)
+      spring_data.find_schema(m)
     end
   end, function(m) return m.is_service and not m.site and m.kind ~= "image" end)
 end

@@ -18,10 +18,13 @@ function files.warn(m, path, cause)
 end
 
 -- Returns the paths that match. A path with a brace is left out, because rules use paths in further globs.
+-- A search of all directories includes the modules whose code is part of this one.
 function files.list(m, glob)
-  local paths = {}
-  for _, path in ipairs(host.list(m.dir, glob)) do
-    paths[#paths + 1] = not path:find("{", 1, true) and path or nil
+  local paths, dirs = {}, glob:find("^%*%*/") and m.shared_dirs or {}
+  for at = 0, #dirs do
+    for _, path in ipairs(host.list(m.dir, (dirs[at] or "") .. glob)) do
+      paths[#paths + 1] = not path:find("{", 1, true) and path or nil
+    end
   end
   return paths
 end

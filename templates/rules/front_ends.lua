@@ -114,7 +114,21 @@ function front_ends.attach_embedded(m)
   end
 end
 
+-- Beside a server, such a site is the project's own manual, which those who host the server do not need.
+local function omit_manuals(project)
+  local has_server = false
+  project:each(function(m) has_server = has_server or m.kind ~= nil and not m.site and not m.problem end)
+  project:each(function(m)
+    m.is_library, m.is_served_front_end, m.kind = true, true, nil
+    project.notes:add(("%s has documentation, and is not deployed. To deploy it separately, run: flotilla init %s"):format(m.path, m.path))
+  end, function(m)
+    return has_server and m.site and not m.is_top and project.entry ~= text.name(m.folder)
+      and re.has(m.node.build_text, [[\b(?:docusaurus|vitepress|vuepress) build]])
+  end)
+end
+
 function front_ends.apply(project)
+  omit_manuals(project)
   local all, outputs = list_front_ends(project)
   project:each(function(m)
     for _, front_end in ipairs(all) do

@@ -6,12 +6,15 @@ local re = require("re")
 local Set = require("set")
 local spring = require("spring")
 local text = require("text")
+local working_copy = require("working_copy")
 
 local java = {}
 
 local SOURCES = "src/main/**/*.{java,kt,groovy}"
 local ADDRESS = "-Dserver.address=$HOST -Dserver.port=$PORT"
 local WAR_PROBLEM = "the build makes a WAR file, which needs an application server. Add a Dockerfile."
+-- Tomcat 9 as one JAR. It has the packages javax.servlet, but not their successors or the rest of Java EE.
+local RUNNER = "com.heroku:webapp-runner:9.0.113.0"
 
 local function enter(dir)
   return dir == "" and "" or "cd " .. dir:gsub("/$", "") .. " && "
@@ -37,6 +40,23 @@ local function has_wrapper(m, dir, script, needed)
   return m:find(dir .. script) and host.list(m.dir .. dir, needed)[1] and not host.read(m.dir .. dir .. script):find("^[^\n]*\r")
 end
 
+-- Maven 3.10 rejects these, of which earlier versions only warned. The last declaration was the one that counted.
+local function name_duplicates(m)
+  for _, path in ipairs({ { "dependencies", "dependency" }, { "dependencyManagement", "dependencies", "dependency" },
+    { "build", "plugins", "plugin" }, { "build", "pluginManagement", "plugins", "plugin" } }) do
+    local seen = Set.new()
+    for _, item in ipairs(data.list(m.pom, table.unpack(path))) do
+      local name, group = data.text(item, "artifactId") or "", data.text(item, "groupId") or "org.apache.maven.plugins"
+      local key = table.concat({ group, name, data.text(item, "type") or "jar", data.text(item, "classifier") }, ":")
+      if seen:has(key) and text.is_safe_word(name) then
+        m.project.steps:add(("In %spom.xml, keep only the last <%s> for %s under <%s>, because Maven rejects duplicates")
+          :format(m.dir, path[#path], name, path[1]))
+      end
+      seen:add(key)
+    end
+  end
+end
+
 -- An unpacked ZIP file may have lost a wrapper's permission to execute, so sh runs it.
 local function describe_maven(m)
   local dir, cd, selection = m.top .. m.build_dir, enter(m.build_dir), ""
@@ -46,6 +66,9 @@ local function describe_maven(m)
     m.parent_builds = data.flatten(m:parse("../pom.xml"), "project") .. data.flatten(m:parse("../../pom.xml"), "project")
     m:why("%spom.xml includes this module, so the build starts there and includes the modules that it depends on.", dir)
   end
+  -- Such a profile builds the pages for production, or fills in its settings.
+  local profile = re.match(m:read_all(dir .. "{,*/}pom.xml"), [[<profile>\s*<id>(prod|production)</id>]])
+  selection = selection .. (profile and " -P" .. profile or "")
   local maven = has_wrapper(m, dir, "mvnw", ".mvn/wrapper/maven-wrapper.properties") and "sh mvnw" or "mvn"
   local build = ("%s%s --batch-mode --quiet -DskipTests%s package"):format(cd, maven, selection)
   return { tool = "Maven", jars = "target", classes = "target/classes", build = build }
@@ -65,11 +88,11 @@ local function describe_build(m)
   m.java = m:find("pom.xml") and m.member_of ~= "the Gradle build" and describe_maven(m) or describe_gradle(m)
   m.java.build_files = data.flatten(m.pom) .. m.gradle .. m.parent_builds
   m.libraries = m.artifacts:lines() .. "\n" .. re.replace(m.gradle, [[^[ \t]*(?://|test[A-Z]|developmentOnly).*]], "")
-  m.settings, m.source = spring.read_default_settings(m), re.replace(m:read_all(SOURCES), [[^[ \t]*(?://|/?\*).*\n]], "")
+  m.source = re.replace(m:read_all(SOURCES), [[^[ \t]*(?://|/?\*).*\n]], "")
   m:join_group("java " .. m.build_dir)
 end
 
--- A module also has the dependencies of the modules that it depends on.
+-- A module also has the dependencies, the code and the settings of the modules that it depends on.
 local function share_libraries(project)
   local by_name = {}
   project:each_in("java", function(m)
@@ -78,17 +101,22 @@ local function share_libraries(project)
       siblings:add(name)
     end
     m.java.siblings = siblings
-    by_name[m.java.tool == "Maven" and artifact_of(m) or m.folder] = { libraries = m.libraries, siblings = siblings }
+    by_name[m.java.tool == "Maven" and artifact_of(m) or m.folder] = { libraries = m.libraries, siblings = siblings, dir = m.dir,
+      source = m.source, build = data.flatten(m.pom) .. m.gradle }
   end)
   project:each_in("java", function(m)
     local parts, reached = { m.libraries }, Set.new():extend(m.java.siblings)
+    m.java.shared_builds = ""
     for _, name in ipairs(reached) do
-      if by_name[name] then
-        parts[#parts + 1] = by_name[name].libraries
-        reached:extend(by_name[name].siblings)
+      local other = by_name[name]
+      if other and other.dir ~= m.dir then
+        parts[#parts + 1] = other.libraries
+        reached:extend(other.siblings)
+        m.shared_dirs:add(m.dir ~= "" and other.dir ~= "" and m.top .. other.dir or nil)
+        m.source, m.java.shared_builds = m.source .. other.source, m.java.shared_builds .. other.build
       end
     end
-    m.libraries = table.concat(parts, "\n"):lower()
+    m.libraries, m.settings = table.concat(parts, "\n"):lower(), spring.read_settings(m)
   end)
 end
 
@@ -113,6 +141,11 @@ local function describe_quarkus(m)
   m.include:add("target/quarkus-app", "build/quarkus-app")
   m:set_env("QUARKUS_HTTP_PROXY_PROXY_ADDRESS_FORWARDING", "true")
   m:why("The build depends on Quarkus.")
+  m.data_dir = re.match(m.settings, [[^(?:%prod\.)?quarkus\.datasource\.[\w.]*url=jdbc:(?:h2|sqlite):(?:file:)?\./([\w-]+)/]])
+  m.has_own_database = m.data_dir ~= nil
+  for property in re.each(m.data_dir and m.settings, [[^(?:%prod\.)?(quarkus\.datasource\.(?:h2\.)?password)=]]) do
+    m.own_keys:add((property:upper():gsub("%.", "_")))
+  end
   if re.has(m.libraries, "smallrye.health") then
     m.health = "/q/health/ready"
     m:why("It depends on SmallRye Health, so %s is its readiness probe.", m.health)
@@ -165,6 +198,23 @@ local function describe_jar(m)
   end
 end
 
+-- Such applications often store uploads among their pages, so Tomcat serves the unpacked files.
+local function describe_war(m)
+  if m.java.tool ~= "Maven" or not m:find("src/main/webapp/**/*") or re.has(m.libraries, "(?:javaee|jakartaee).(?:web.)?api")
+    or re.has(m.source, [[import jakarta\.servlet]]) then
+    m.problem = WAR_PROBLEM
+    return
+  end
+  m.description, m.kind = "a Maven project", "plain"
+  m.java.after_build = { ("%smvn --batch-mode --quiet --non-recursive dependency:copy -Dartifact=%s -Dmdep.stripVersion "
+    .. "-DoutputDirectory=target"):format(m.cd, RUNNER),
+    m.cd .. 'rm -rf target/webapp && mkdir target/webapp && cd target/webapp && jar -xf "$(ls -t ../*.war | head -n 1)"' }
+  m.command = "java -jar target/webapp-runner.jar --port $PORT -Aaddress=$HOST --temp-directory $STATE_DIRECTORY/tomcat "
+    .. (m.project:public_host() and "--proxy-base-url https://" .. m.project.host .. " " or "") .. "target/webapp"
+  m.include:add("target/webapp", "target/webapp-runner.jar")
+  m:why("The build makes a WAR file, so the release includes Tomcat.")
+end
+
 local function makes_war(m)
   return data.text(m.pom, "packaging") == "war" or re.has(m.gradle, [=[(?:\bid|\bplugin:)[ (]*["']war["']|^[ \t]*war$]=])
 end
@@ -184,7 +234,7 @@ local function describe_without_framework(m, main_file)
   elseif gradle_main then
     describe_gradle_application(m, gradle_main)
   elseif makes_war(m) then
-    m.problem = WAR_PROBLEM
+    describe_war(m)
   elseif maven_main and not re.has(build_files, "shade|assembly|micronaut|vertx-maven") then
     describe_class_path(m, (maven_main:gsub("/", ".")))
   elseif m:find(SOURCES) and not re.has(build_files, "shade|shadow|assembly|micronaut|vertx-maven|[mM]ain[._-]?[cC]lass") then
@@ -211,10 +261,13 @@ local function detect_application(m)
   elseif spring_file then
     m.spring = {}
     m:why("%s starts Spring Boot.", spring_file)
+    local lacks_plugin = data.text(m.pom, "parent", "artifactId") == "spring-boot-starter-parent" and not m.member_of and not m.is_parent
+      and not re.has(m.java.build_files, "spring-boot-maven-plugin")
+    m.group.tasks:add(lacks_plugin and "spring-boot:repackage" or nil)
   elseif re.has(m.libraries, "quarkus") and not m.is_parent then
     describe_quarkus(m)
   elseif makes_war(m) and not (m.is_top or m.is_parent or main_file) then
-    m.problem = WAR_PROBLEM
+    describe_war(m)
   elseif m.is_parent or not (m.is_top or main_file) or is_spring_library then
     m.is_library = true
   elseif re.has(m.java.build_files, [[spring(?:framework)?\.boot]]) then
@@ -225,14 +278,28 @@ local function detect_application(m)
   end
 end
 
-local function add_build(m)
-  m.build:add(table.concat({ m.java.build, table.unpack(m.group.tasks) }, " "))
-  local version = re.match(m.java.build_files, [[(?:properties\.(?:java\.version|maven\.compiler\.(?:release|target))=|]]
-    .. [[JavaLanguageVersion\.of\(|JavaVersion\.VERSION_)(1[89]|[2-9]\d)\b]])
-  if version then
-    m:add_step("Build with JDK %s or later, for example by setting JAVA_HOME. The release gets a Java runtime from that "
-      .. "JDK", version)
+-- Old libraries, and plugins of the compiler such as Lombok, fail with a later JDK than the one that they were made for.
+function java.name_requirements(m)
+  for _, member in ipairs(m.project.modules) do
+    if member.java and member.build_dir == m.build_dir then
+      name_duplicates(member)
+    end
   end
+  local builds = data.flatten(m.pom) .. m.gradle .. m.parent_builds
+  local version = re.match(builds, [[(?:properties\.(?:j(?:ava|dk)[.-]version|maven\.compiler\.(?:release|target|source))=|]]
+    .. [[configuration\.(?:release|target)=|JavaLanguageVersion\.of\(|JavaVersion\.VERSION_|sourceCompatibility[ ='"]+)(?:1[._])?(\d+)\b]])
+  version = tonumber(version or re.has(spring.find_version(m), [[^[12]\.]]) and 8 or 0)
+  if version > 0 and (version < 17 or re.has(m.libraries .. builds .. m.java.shared_builds, "lombok|kotlin")) then
+    m.project.steps:add(("Install JDK %d and set JAVA_HOME to it, because the project may not build or run with a later one")
+      :format(version <= 8 and 8 or version <= 11 and 11 or version))
+  elseif version > 17 then
+    m.project.steps:add(("Build with JDK %d or later, for example by setting JAVA_HOME. The release gets a Java runtime from that JDK")
+      :format(version))
+  end
+end
+
+local function add_build(m)
+  m.build:add(table.concat({ m.java.build, table.unpack(m.group.tasks) }, " ")):extend(m.java.after_build or {})
 end
 
 -- A project that is uploaded as it is gets its Java runtime in the build's output directory.
@@ -254,6 +321,12 @@ local function add_runtime(m)
     m.command = re.replace(m.command, [[-Dserver\.address=.* -Dserver]], "-Dmicronaut.server.host=$HOST -Dmicronaut.server")
   end
   m.command, m.release = with_runtime(m.command), with_runtime(m.release)
+  -- The helper for a copy on a volume is at the top of the repository.
+  if not m.is_top and (working_copy.creates_files(m) or re.has(m.libraries, "sqlite")) then
+    m.upload, m.command, m.release = ".", m.cd .. m.command, m.release and m.cd .. m.release
+    m.include = m.include:map(function(path) return m.dir .. path end)
+    m.data_dir = m.data_dir and m.dir .. m.data_dir
+  end
 end
 
 function java.apply(project)

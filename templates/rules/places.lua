@@ -24,9 +24,10 @@ local CONSTANTS = {
 local FILES = "**/*.{js,mjs,cjs,ts,py,go,php,rb,rs,java,kt,cs,exs,json,yaml,yml,toml,ini,cfg,conf,properties}"
 local NOT_THE_SERVER = table.concat({
   [=[(?:^|[/_.-])(?:(?:py)?test(?:s|ing|utils?)?|spec|e2e|fixtures|playwright|cypress|compose|github)[/_.-]]=],
+  [=[(?:^|[/_.-])(?:conftest|e2etests?|hacks?|mocks?)[/_.-]]=],
   [=[(?:^|[/_.-])(?:lock|min|i18n|messages|package|composer|swagger|openapi|postman)[/_.-]]=],
   [=[[/_.-](?:example|sample|dist)\.\w+$|^(?:examples?|samples?)[/_.-]]=],
-  [[(?:^|/)_?(?:docs?|k8s|kubernetes|helm|charts|i18n|l10n|langs?|languages?|locales?|translations?|v?env|third_?party)/]],
+  [[(?:^|/)_?(?:docs?|k8s|keycloak|kubernetes|helm|charts|i18n|l10n|langs?|languages?|locales?|translations?|v?env|third_?party)/]],
   [[(?:^|/)(?:static|public|assets)/.*\.(?:js|json)$]],
 }, "|")
 
@@ -50,7 +51,8 @@ local function new_place(m, path, lines, number, code)
     start = start - 1
   end
   local is_constant = CONSTANTS[extension] and re.has(lines[start] .. "\n" .. lines[number], CONSTANTS[extension])
-  return { path = m.dir .. path, name = ("%s%s:%d"):format(m.dir, path, number), number = number, code = code, line = lines[number],
+  path = text.normalize_path(m.dir .. path)
+  return { path = path, name = ("%s:%d"):format(path, number), number = number, code = code, line = lines[number],
     nearby = table.concat(lines, "\n", math.max(number - NEARBY, 1), math.min(number + NEARBY, #lines)),
     extension = extension, is_code = EXPRESSIONS[extension] ~= nil, expression = not is_constant and EXPRESSIONS[extension] or nil }
 end

@@ -19,12 +19,12 @@ local function rank(m)
   local is_project = m.name == m.project.id
   if m.entry_rank then
     return m.entry_rank, m.entry_reason
-  elseif not is_project and re.has(m.name, "(?:^|-)(?:samples?|examples?)(?:-|$)") then
+  elseif not is_project and re.has(m.name, "(?:^|-)(?:samples?|examples?|dev|demo)(?:-|$)") then
     return 9.5, "it is the only server"
   elseif not is_project and m.is_front_end and re.has(m.name, "^(?:docs?|documentation|storybook)$") then
     return 9.5, "it is the only site"
   elseif not is_project
-    and re.has(m.name, "(?:^|-)(?:admin|backoffice|internal|debug|metrics|monitor(?:ing)?|prometheus|grafana|db|sql|kafka)(?:-|$)") then
+    and re.has(m.name, "(?:^|-)(?:admin|cms|backoffice|internal|debug|metrics|monitor(?:ing)?|prometheus|grafana|db|sql|kafka)(?:-|$)") then
     return 9, "it is the only server"
   elseif re.has(m.name, "(?:^|-)(?:gateway|proxy|nginx)$") then
     return 1, "its name is that of a gateway"

@@ -9,16 +9,18 @@ local spring = {}
 local SOURCES = "src/main/**/*.{java,kt,groovy}"
 local RESOURCES = "src/main/resources/{,config/}"
 local FORMATS = ".{properties,yml,yaml}"
-local SERVER_URL = [[^spring\.datasource\.url=(?:.*jdbc:(?:postgresql|mysql|mariadb)|\$\{[A-Z_]*})]]
+local SERVER_URL = [[^spring\.datasource\.(?:[\w.]+\.)?url=(?:.*jdbc:(?:postgresql|mysql|mariadb)|\$\{[A-Z_]*})]]
 local JAR_COMMAND = "^java (.* )?-jar [^ ]*(?:target|build/libs)/[^ ]*( .*)?$"
 
--- Returns the settings that apply without a profile.
-function spring.read_default_settings(m)
+-- Returns the settings of a profile, or those that apply without one. The modules that it depends on may have some too.
+function spring.read_settings(m, profile)
   local documents = {}
-  for _, path in ipairs(m:list(RESOURCES .. "{application,bootstrap}" .. FORMATS)) do
-    for _, document in ipairs(m:read_documents(path)) do
-      if not re.has(document, [[^spring\.(?:config\.activate\.on-profile|profiles)=]]) then
-        documents[#documents + 1] = document
+  for _, dir in ipairs(Set.new(""):extend(m.shared_dirs)) do
+    documents[#documents + 1] = profile and m:read_all(dir .. RESOURCES .. "application-" .. profile .. FORMATS, m.read_settings)
+    for _, path in ipairs(m:list(dir .. RESOURCES .. "{application,bootstrap}" .. FORMATS)) do
+      for _, document in ipairs(m:read_documents(path)) do
+        local condition = re.match(document, [[^spring\.(?:config\.activate\.on-profile|profiles)=(.*)]])
+        documents[#documents + 1] = condition == profile and document or nil
       end
     end
   end
@@ -33,7 +35,8 @@ end
 local function describe_release(m)
   local own, jars = m.spring, m.java.jars
   local subfolder = not m.is_top and "/" .. text.name(m.path) or m.is_parent and "/top" or ""
-  local opens_file = m:find(SOURCES, [[[rR]esource(?:Utils|\([^)]*\))?\.getFile\(]])
+  local opens_file = m:find(SOURCES, [[[rR]esource(?:Utils|\([^)]*\))?\.getFile\(|]]
+    .. [[(?:getResource|ResourceUtils\.getURL)\("[^"]*"\)\.getPath\(]])
   m.upload, own.launch = ".flotilla/build" .. subfolder, opens_file and "-cp app $(cat main-class)" or "-jar app.jar"
   if opens_file then
     m:why("%s opens a resource as a file, so the JAR is unpacked.", opens_file)
@@ -62,17 +65,36 @@ local function describe_release(m)
   end
 end
 
+local function add_profiles(m, profiles)
+  for profile in re.each(profiles, [[[\w-]+]]) do
+    m.settings = spring.read_settings(m, profile) .. m.settings
+  end
+end
+
+-- A profile that Maven fills in is usually that for development.
 local function activate_production_profile(m)
-  local path = m:find(RESOURCES .. "application-{prod,production}" .. FORMATS)
-  local active = re.replace(m.settings, [[^spring\.profiles\.active=(?:dev|development|local)$]], "")
-  if path and not re.has(active, [[^spring\.profiles\.active=]]) then
-    local profile = path:match("application%-(%l+)")
-    m.settings = m:read_settings(path) .. m.settings
-    m:set_env("SPRING_PROFILES_ACTIVE", profile)
-    m:why("It has the profile %s, which is activated.", profile)
-  else
-    local profile = re.match(m.settings, [[^spring\.profiles\.active=(?:\$\{\w+:)?([\w-]+)}?$]])
-    m.settings = (profile and m:read_all(RESOURCES .. "application-" .. profile .. FORMATS, m.read_settings) or "") .. m.settings
+  local active = re.match(m.settings, [[^spring\.profiles\.active=(?:\$\{[\w.]+:)?([^}]*)]]) or "dev"
+  local development = [[^[$@].*|\b(?:dev|development|local)\b]]
+  for _, profile in ipairs(re.has(active, development) and { "prod", "production", "prd", "pro" } or {}) do
+    local settings = spring.read_settings(m, profile)
+    -- An empty profile cannot replace the only one that has settings.
+    if settings ~= "" or m:find(RESOURCES .. "application-" .. profile .. FORMATS) and spring.read_settings(m, "dev") == "" then
+      active = re.replace(active, development, profile)
+      m:set_env("SPRING_PROFILES_ACTIVE", active)
+      m:why("It has the profile %s, which is activated.", profile)
+      break
+    end
+  end
+  local property = re.match(active, [[^\$?@?([\w.-]+)@$]])
+  active = property and re.match(m.java.build_files, [[properties\.]] .. re.quote(property) .. "=(.*)") or active
+  add_profiles(m, (m.env.SPRING_PROFILES_ACTIVE or re.has(m.settings, [[^spring\.profiles\.active=]])) and active or nil)
+  for included in re.each(m.settings, [[^spring\.profiles\.include=(.*)]]) do
+    for profile in included:gmatch("[%w_-]+") do
+      m.settings = m.settings .. spring.read_settings(m, profile)
+    end
+  end
+  if re.has(m.settings, [[^server\.ssl\.(?:key-?[sS]tore|certificate|bundle)=.]]) then
+    m:set_env("SERVER_SSL_ENABLED", "false", "The gateway does TLS.")
   end
 end
 
@@ -111,7 +133,12 @@ local function allow_log_files(m)
     m.spring.flags:add("-Dlogging.file.name=$STATE_DIRECTORY/spring.log")
   end
   local loggers = m:read_all("src/main/resources/{logback,log4j2}*.xml"):gsub("<!%-%-.-%-%->", "")
-  m.writable:add(re.match(loggers, [[[=>"]\s*(?:\./)?(logs?)/]]))
+  m.writable:add(re.match(loggers, [=[[=>"]\s*(?:\./)?(logs?)(?:/|" */>)]=]))
+  if m.kind == "spring" and re.has(loggers, [[ch\.qos\..*FileAppender]])
+    and re.has(loggers, [[(?:value="|<[fF]ile[A-Za-z]*>|:-)\s*(?:/\w|[A-Za-z]:[/\]|\.\./)]]) then
+    m.spring.flags:add("-Dlogging.config=logback-console.xml -Dlogback.configurationFile=logback-console.xml")
+    m:why("Its log files would be outside the service, so it logs only to its output.")
+  end
 end
 
 local function protect_management_paths(m)
@@ -131,6 +158,7 @@ local function protect_management_paths(m)
     m:why("Its pages are below %s, as %s says.", base_path, property)
     m.private_paths:add(m.kind == "plain" and base_path .. "/actuator" or nil)
   end
+  m.private_paths:add(depends_on(m, "druid") and (base_path or "") .. "/druid" or nil) -- Its console shows sessions and queries.
   if re.has(m.settings, [[^spring\.h2\.console\.enabled=true]]) then
     local console = re.match(m.settings, [[^spring\.h2\.console\.path=(/[\w/-]+)$]]) or "/h2-console"
     m.private_paths:add((base_path or "") .. console)
@@ -150,7 +178,7 @@ local function use_actuator(m)
     endpoints:add("prometheus")
     m:why("It depends on the Prometheus registry of Micrometer, so %s is scraped.", m.metrics)
   end
-  if not re.has(m.java.build_files, [[(?:starter-parent\n.*version=|boot.*[vV]ersion[ =("']*)(?:1\.|2\.[012]\.)]]) then
+  if not re.has(m.spring.version, [[^(?:1\.|2\.[012]$)]]) then
     m.health = "/actuator/health/readiness"
     m:why("It depends on Actuator, so %s is its readiness probe.", m.health)
   end
@@ -259,6 +287,7 @@ end
 
 -- With an embedded database, the application starts without a server.
 local function describe_embedded_database(m)
+  m.has_own_database = m.has_own_database or re.has(re.match(m.settings, [[^spring\.datasource\.url=.*]]), "jdbc:sqlite:")
   if not depends_on(m, [[\b(?:h2|hsqldb|derby)\b]]) or re.has(m.settings, SERVER_URL) then
     return
   end
@@ -266,9 +295,15 @@ local function describe_embedded_database(m)
   m.data_dir = re.match(m.settings, [[^spring\.datasource\.url=jdbc:h2:(?:file:)?\./([\w-]+)/]])
 end
 
+-- Returns the version of Spring Boot, if the build names it.
+function spring.find_version(m)
+  return re.match(m.java.build_files, [[(?:spring-boot-(?:starter-parent|dependencies)\n.*version=|]]
+    .. [[[sS]pring[.-]?(?:framework\.)?[bB]oot[\w.'") -]*[=:'" ]+)(\d\.\d+)\.]])
+end
+
 function spring.describe(m)
   m.description, m.kind = "a Spring Boot project", "spring"
-  m.spring = { flags = Set.new(), ports = Set.new() }
+  m.spring = { flags = Set.new(), ports = Set.new(), dirs = Set.new(), version = spring.find_version(m) }
   m.private_paths:add("/actuator")
   describe_release(m)
   activate_production_profile(m)
@@ -289,7 +324,8 @@ end
 
 -- Returns the lines of the command of a release that has only the JAR.
 function spring.command_lines(m)
-  local lines = Set.new():add(m.spring.start):add(m.is_worker
+  local make = #m.spring.dirs > 0 and "mkdir -p " .. table.concat(m.spring.dirs, " ") .. " &&" or nil
+  local lines = Set.new():add(m.spring.start):add(make):add(m.is_worker
     and "sh java.sh -Dserver.address=127.0.0.1 -Dserver.port=0 -Dmanagement.server.port=-1"
     or "sh java.sh -Dserver.address=$HOST -Dserver.port=$PORT")
   if m.spring.has_management_port then
@@ -309,9 +345,7 @@ end
 
 -- Such a profile often names a server in place of the embedded database.
 local function follow_image_profiles(m)
-  for profile in (find_image_profiles(m) or ""):gmatch("[%w_-]+") do
-    m.settings = m:read_all(RESOURCES .. "application-" .. profile .. FORMATS, m.read_settings) .. m.settings
-  end
+  add_profiles(m, find_image_profiles(m) or nil)
   if m.has_embedded_database and re.has(m.settings, SERVER_URL) then
     m.has_embedded_database, m.has_own_database, m.data_dir = false, m.declared ~= nil and m.has_own_database, nil
   end

@@ -213,11 +213,91 @@ def a_build_that_init_cannot_start_is_named() -> None:
     check(service_file({**own_jar, "Procfile": "web: java -jar target/shop.jar -start"})["run"].endswith("-jar target/shop.jar -start"), "the Procfile")
 
 
+def boot(version: str) -> str:
+    return f"<parent><artifactId>spring-boot-starter-parent</artifactId><version>{version}</version></parent>"
+
+
+def what_the_build_requires_is_named() -> None:
+    properties = "<properties><java.version>{}</java.version></properties>"
+    for version, library, step in (("1.8", "guava", "Install JDK 8 "), ("17", "lombok", "Install JDK 17 "), ("21", "guava", "JDK 21 or later")):
+        check(step in init({**SPRING, "pom.xml": pom("spring-boot-starter-web", library, more=properties.format(version))})[1], step)
+    check("keep only the last <dependency> for guava" in init({**SPRING, "pom.xml": pom("guava", "spring-boot-starter-web", "guava")})[1], "a duplicate")
+    more = boot("3.5.0") + "<profiles><profile><id>production</id></profile></profiles>"
+    build = service_file({**SPRING, "pom.xml": pom("spring-boot-starter-web", more=more)})["prepare"][0]
+    check(build.endswith(" -Pproduction package spring-boot:repackage"), build)
+
+
+def an_old_jdk_runs_what_it_has_built() -> None:
+    directory, _ = init(SPRING)
+    old, new = fake_jdk(8), fake_jdk(25)
+    (old / "bin/jlink").unlink()
+    write(old, {"bin/java": '#!/bin/sh\necho "openjdk full version \\"1.8.0\\" $*"\n', "jre/bin/java": ""})
+    (old / "jre/bin/java").unlink()
+    (old / "jre/bin/java").hardlink_to(old / "bin/java")
+    write(directory, {"target/shop.jar": "org/springframework/boot/loader", "target/classes/App.class": "00000004", "src/main/webapp/a.jsp": "a"})
+    done = shell(directory, "sh .flotilla/prepare.sh target target/classes", JAVA_HOME=str(old))
+    check(done.returncode == 0 and (directory / ".flotilla/build/src/main/webapp/a.jsp").exists(), done)
+    done = shell(directory / ".flotilla/build", "sh java.sh", PATH=f"{new}/bin:{os.environ['PATH']}", HOME="/volume")
+    check(done.stdout == 'openjdk full version "1.8.0" -Duser.home=/volume\n', done)
+
+
+def own_properties_lead_to_the_servers() -> None:
+    settings = "spring.datasource.druid.url=jdbc:mysql://localhost/shop?allowMultiQueries=true&password=x\nserver.ssl.key-store=a.p12\n"
+    files = {**SPRING, SETTINGS: settings, "pom.xml": pom("spring-boot-starter-data-redis", "mysql-connector-java", more=boot("2.0.1.RELEASE"))}
+    directory, output = init(files)
+    written = (directory / "flotilla.yaml").read_text()
+    for line in ("SPRING_DATASOURCE_DRUID_URL: 'jdbc:mysql://db:3306/app?allowMultiQueries=true&useSSL=false'", "SERVER_SSL_ENABLED: false",
+                 "SPRING_DATASOURCE_DRUID_PASSWORD: secret:db-password", "SPRING_REDIS_PASSWORD: secret:redis-password"):
+        check(line in written, written)
+    check("flotilla add mariadb" in output, output)
+
+
+def directories_of_the_author_are_replaced() -> None:
+    logback = '<configuration><appender class="ch.qos.logback.core.FileAppender"><file>/opt/shop.log</file></appender></configuration>'
+    service = service_file({**SPRING, SETTINGS: "shop.upload-dir=D:/pictures/\nshop.prefix=/data/\n", "src/main/resources/logback.xml": logback})
+    for part in ("mkdir -p data/pictures/ &&", "-Dshop.upload-dir=$PWD/data/pictures/", "-Dlogging.config=logback-console.xml"):
+        check(part in service["run"], service)
+    check("shop.prefix" not in service["run"] and "shop-data" in str(service["volumes"]), service)
+    service = service_file({**SPRING, "src/main/java/Upload.java": 'file.transferTo(new File(context.getRealPath("/")));'})
+    check("mkdir -p public &&" in service["run"], service)
+
+
+def shared_modules_have_keys_settings_and_tables() -> None:
+    files = maven_build({"web": ["spring-boot-starter-web", "core"]}, {"core": ["mysql-connector-j"]})
+    files |= {"core/src/main/java/Tokens.java": 'String JWT_SECRET = "published";', f"web/{SETTINGS}": "spring.profiles.active=@profile@",
+              "core/src/main/resources/application-prd.properties": "spring.datasource.url=jdbc:mysql://localhost/shop",
+              "doc/shop-v1.sql": "CREATE TABLE a (b int);\nCREATE TABLE c (d int);", "doc/shop-v2.sql": "CREATE TABLE a (b int);"}
+    directory, output = init(files)
+    check("In core/src/main/java/Tokens.java:1, replace" in output and "backups load db doc/shop-v2.sql" in output, output)
+    check("SPRING_PROFILES_ACTIVE: prd" in (directory / "flotilla.yaml").read_text(), output)
+
+
+def a_war_file_gets_tomcat() -> None:
+    files = {"blog/pom.xml": pom(more="<packaging>war</packaging>"), "blog/src/main/webapp/index.jsp": "a",
+             "blog/src/main/java/Upload.java": "new FileOutputStream(path);"}
+    service = service_file(files)
+    check("webapp-runner:9." in service["prepare"][1] and "keep.sh" in service["run"] and "cd blog && " in service["run"], service)
+
+
+def quarkus_keeps_its_embedded_database() -> None:
+    settings = "%prod.quarkus.datasource.jdbc.url=jdbc:h2:./data/db\n%prod.quarkus.datasource.password=sa"
+    service = service_file({"pom.xml": pom("quarkus-jdbc-h2"), SETTINGS: settings})
+    check("shop-data" in str(service.get("volumes")) and "QUARKUS_DATASOURCE_PASSWORD" in service["env"], service)
+
+
+def the_manual_of_a_server_is_not_deployed() -> None:
+    manual = json.dumps({"scripts": {"build": "docusaurus build"}, "dependencies": {"@docusaurus/core": "3"}})
+    service = service_file({**{f"backend/{name}": text for name, text in SPRING.items()}, "website/package.json": manual})
+    check("app.jar" in service.get("run", ""), service)
+
+
 CASES = [a_service_has_the_dependencies_of_its_shared_modules, a_nacos_client_needs_the_registry, a_configuration_server_is_private_and_required,
          the_commands_of_a_procfile_find_their_files, a_project_without_spring_boot_gets_a_command_that_can_work,
          a_newer_java_is_supplied_or_reported, a_resource_that_is_opened_as_a_file_is_unpacked, the_production_profile_is_activated,
          dependencies_decide_the_port_and_the_probe, log_files_can_be_written, a_wrapper_that_cannot_run_is_not_used,
-         a_build_that_init_cannot_start_is_named]
+         a_build_that_init_cannot_start_is_named, what_the_build_requires_is_named, an_old_jdk_runs_what_it_has_built,
+         own_properties_lead_to_the_servers, directories_of_the_author_are_replaced, shared_modules_have_keys_settings_and_tables,
+         a_war_file_gets_tomcat, quarkus_keeps_its_embedded_database, the_manual_of_a_server_is_not_deployed]
 
 if __name__ == "__main__":
     with tempfile.TemporaryDirectory() as HOME:
