@@ -200,6 +200,12 @@ local function describe_libraries(m)
     m.build:add(("%sgo run github.com/a-h/templ/cmd/templ@%s generate"):format(m.cd, templ))
     m:why("The Go code of its templ files is generated first.")
   end
+  local gqlgen = re.match(m.libraries, [[github.com/99designs/gqlgen (v[\d.]+)$]])
+  local generated = gqlgen and re.match(m:read_all("{,.}gqlgen.{yml,yaml}", m.read_settings), [[^exec\.filename=([\w./-]+)$]])
+  if generated and not m:find(generated) then
+    m.build:add(("%sgo run github.com/99designs/gqlgen@%s generate"):format(m.cd, gqlgen))
+    m:why("Its GraphQL code is generated first.")
+  end
   -- The imports count, because go.mod also lists the libraries of other commands, and its "indirect" may be outdated.
   local libraries = Set.new(m.go.has_several_commands and "" or re.replace(m.libraries, ".*// indirect", ""))
   for path in re.each(m.source, [[^(?:import|[ \t]) *(?:\w+ )?"([a-z.]+\.[a-z]+/[^" ]+)"$]]) do

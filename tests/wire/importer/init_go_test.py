@@ -270,7 +270,14 @@ def variables_get_the_prefix_the_migrations_and_the_public_address() -> None:
     check(file["env"]["RUN_MIGRATIONS"] == "true" and "Set SITE_URL" in report, (file, report))
 
 
-CASES = [a_procfile_may_name_a_module_with_a_dot, variables_get_the_prefix_the_migrations_and_the_public_address,
+def missing_graphql_code_is_generated() -> None:
+    files = {"go.mod": "module shop\nrequire github.com/99designs/gqlgen v0.17.1\n", "main.go": program(LISTEN), "gqlgen.yml": "exec: {filename: gen/a.go}"}
+    check(init(files)[0]["prepare"][0] == "go run github.com/99designs/gqlgen@v0.17.1 generate", files)
+    check("gqlgen" not in str(init({**files, "gen/a.go": "package gen"})[0]), files)
+
+
+CASES = [missing_graphql_code_is_generated,
+         a_procfile_may_name_a_module_with_a_dot, variables_get_the_prefix_the_migrations_and_the_public_address,
          a_line_separator_in_a_command_adds_no_key,
          a_single_application_keeps_its_kind_and_the_name_of_its_directory, internal_services_and_paths_get_no_route, a_site_does_not_serve_keys_or_programs,
          other_data_files_get_a_volume_or_a_step, the_port_is_the_one_that_the_final_image_serves, minified_code_and_braces_in_names_do_not_stall_the_search,
