@@ -32,20 +32,22 @@ static inline int caller_connect(struct net_addr addr, int type)
     return fd;
 }
 
-/* Publishes a directory with the isolated service "blog". It is complete if it has the instance. */
+/* Publishes a directory with the services "blog" and "web" of two isolated projects. It is complete
+ * if it has the instance of "blog". */
 static inline void caller_publish_directory(bool has_instance)
 {
-    const struct access_member member = {.name = BYTES_LITERAL("blog"),
-                                         .short_name = BYTES_LITERAL("blog"),
-                                         .project = BYTES_LITERAL("blog"),
-                                         .is_isolated = true};
+    const struct bytes blog = BYTES_LITERAL("blog");
+    const struct bytes web = BYTES_LITERAL("web");
+    const struct access_member members[] = {
+        {.name = blog, .short_name = blog, .project = blog, .is_isolated = true},
+        {.name = web, .short_name = web, .project = web, .is_isolated = true}};
+    token_cache_expect_services(loop_clock() + CLK_S(3600), true);
     BUF_LOCAL(directory, SIZE_MAX);
     struct writer w = writer_of(&directory);
-    service_directory_write_members(&w, (struct access_members){&member, 1});
+    service_directory_write_members(&w, (struct access_members){members, COUNT_OF(members)});
     if (has_instance) {
-        service_directory_write(&w, &(struct service_directory_entry){.hash = {1},
-                                                                      .service = member.name,
-                                                                      .origin.uid = caller_uid()});
+        service_directory_write(&w, &(struct service_directory_entry){
+                                        .hash = {1}, .service = blog, .origin.uid = caller_uid()});
     }
     token_cache_publish_services(buf_bytes(&directory),
                                  has_instance ? 0 : loop_clock() + CLK_S(3600));

@@ -29,6 +29,7 @@ enum {
  * during that read goes into `later`. */
 struct token_cache {
     struct node_edge *edge;
+    uint32_t refs;              /* one while the cache is open, and those of token_cache_ref */
     struct access_table *table; /* the last compiled ACL table; NULL before the first read */
     bool is_confirmed; /* `table` is confirmed not to be outdated state from before startup */
     bool was_alone;    /* `table` was used unconfirmed while this node had no quorum */
@@ -401,6 +402,7 @@ void token_cache_open(struct node_edge *edge)
     struct token_cache *c = mem_alloc(sizeof(*c));
     struct loop *loop = node_edge_loop(edge);
     c->edge = edge;
+    c->refs = 1;
     c->services = service_cache_new(loop);
     c->watch.changed = on_acl_row_changed;
     c->listener.event = on_node_event;
@@ -426,7 +428,6 @@ void token_cache_close(struct node_edge *edge)
     }
     struct loop *loop = node_edge_loop(edge);
     CHECK(list_empty(&c->waits) && list_empty(&c->later));
-    node_callers_set(edge, NULL);
     loop_call_cancel(&c->refresh);
     loop_hook_remove(&c->turn_end);
     loop_timer_cancel(loop, &c->refresh_timer);
@@ -439,7 +440,24 @@ void token_cache_close(struct node_edge *edge)
     }
     node_unlisten(edge, &c->listener);
     node_watch_remove(edge, &c->watch);
-    access_table_free(c->table);
-    service_cache_free(c->services);
-    mem_free(c);
+    token_cache_unref(c);
+}
+
+struct token_cache *token_cache_ref(struct node_edge *edge)
+{
+    struct token_cache *c = node_callers(edge);
+    if (c != NULL) {
+        c->refs++;
+    }
+    return c;
+}
+
+void token_cache_unref(struct token_cache *c)
+{
+    if (c != NULL && --c->refs == 0) {
+        node_callers_set(c->edge, NULL);
+        access_table_free(c->table);
+        service_cache_free(c->services);
+        mem_free(c);
+    }
 }

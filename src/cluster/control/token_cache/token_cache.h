@@ -30,6 +30,11 @@ void token_cache_open(struct node_edge *edge);
 /* Frees the token cache of an edge. Call after its frontends are closed. Does nothing if the cache
  * was not opened. */
 void token_cache_close(struct node_edge *edge);
+/* Keeps the last directory of instances beyond token_cache_close, so that a frontend which outlives
+ * the node can still call token_cache_denies_call. Returns NULL if the edge has no cache.
+ * Call both functions on the edge's thread. token_cache_unref accepts NULL. */
+struct token_cache *token_cache_ref(struct node_edge *edge);
+void token_cache_unref(struct token_cache *c);
 
 /* Returns the current ACL table, valid until the end of this event loop iteration. Returns NULL if
  * the table is not known yet; call token_cache_catch_up_with_leader then. On an edge without a

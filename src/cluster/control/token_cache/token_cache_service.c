@@ -4,6 +4,7 @@
  * An entry of the directory is: hash | service blob | needs blob | the origin's fields. */
 #include "token_cache/token_cache_service.h"
 
+#include "access/access_isolation.h"
 #include "conn/conn_origin.h"
 #include "map/map.h"
 #include "mem/mem.h"
@@ -34,6 +35,7 @@ struct known_connection {
     uint64_t cookie;
     uint64_t version; /* of the directory to which `holder` belongs */
     const struct access_holder *holder;
+    bool is_origin_lost; /* the peer had closed its socket, which so has no owner */
     /* The results of searching /proc, which outlast a directory: */
     uint32_t shim;           /* the shim below which the socket is open, or 0 */
     uint64_t searched_shims; /* service_cache.shims at the last search */
@@ -439,6 +441,7 @@ const struct access_holder *token_cache_service_of_connection(struct node_edge *
     /* Any local process can bind a loopback address, so an address counts only without a socket. */
     struct conn_origin socket;
     const enum err err = conn_find_origin(conn, &socket);
+    known->is_origin_lost = err == ERR_CLOSED || (err == ERR_OK && socket.inode == 0);
     if (err != ERR_OK && err != ERR_NOT_FOUND) {
         return NULL;
     }
@@ -502,6 +505,20 @@ const struct access_holder *token_cache_service_for_isolation(struct node_edge *
         hash != NULL ? token_cache_service_by_secret(edge, hash) : NULL;
     who = who != NULL ? who : token_cache_service_of_connection(edge, conn);
     return who != NULL && who->table != NULL ? who : NULL;
+}
+
+bool token_cache_denies_call(struct node_edge *edge, const struct conn *conn, struct bytes service)
+{
+    const struct access_holder *who = token_cache_service_for_isolation(edge, conn, NULL);
+    const struct service_cache *cache = token_cache_services(edge);
+    if (who == NULL && conn != NULL && cache != NULL && cache->has_isolated &&
+        cache->local_count > 0 &&
+        cache->known[conn_cookie(conn) % KNOWN_CONNECTIONS].is_origin_lost) {
+        const struct access_holder outsider = {.table = token_cache_table_unconfirmed(edge),
+                                               .service = BYTES_LITERAL("unknown")};
+        return access_isolation_denies_call(&outsider, service);
+    }
+    return access_isolation_denies_call(who, service);
 }
 
 void token_cache_record_lookup(struct node_edge *edge, const struct conn *conn,

@@ -36,6 +36,9 @@ const struct access_holder *token_cache_service_for_isolation(struct node_edge *
 const struct access_holder *token_cache_service_of_sender(struct node_edge *edge,
                                                           const struct net_addr *from,
                                                           const struct net_addr *to, bool is_udp);
+/* True if isolation forbids the connection's client to call `service`. A client that has closed the
+ * connection before it was recognized could be any instance, and may call no isolated service. */
+bool token_cache_denies_call(struct node_edge *edge, const struct conn *conn, struct bytes service);
 /* If a deployed service has opened the connection, records for the service map that it has listed
  * the instances of `service`. */
 void token_cache_record_lookup(struct node_edge *edge, const struct conn *conn,
@@ -47,7 +50,7 @@ void token_cache_record_lookup(struct node_edge *edge, const struct conn *conn,
 bool token_cache_services_are_pending(struct node_edge *edge);
 /* Likewise, for a frontend that uses the directory only to isolate projects. */
 bool token_cache_isolation_is_pending(struct node_edge *edge);
-/* Calls `wait->done` with ERR_OK once the directory is no longer pending, within a few seconds.
+/* Calls `wait->done` with ERR_OK once the directory is no longer pending, or after a few seconds.
  * Call it only while the directory is pending, and cancel it with token_cache_cancel_wait.
  * token_cache_catch_up_with_leader includes this wait. */
 void token_cache_await_services(struct node_edge *edge, struct token_cache_catch_up_wait *wait);

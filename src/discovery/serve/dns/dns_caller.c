@@ -10,7 +10,6 @@
 struct query_awaiting_directory {
     struct list link;
     struct dns_request request;
-    enum dnsmsg_rcode code;
     struct buf message;
 };
 
@@ -40,7 +39,7 @@ static void respond_to_unknown_callers(void *self)
 {
     struct dns_thread_state *edge = self;
     LIST_DRAIN (struct query_awaiting_directory, query, &edge->unknown_callers, link) {
-        dns_respond_without_waiting(&query->request, buf_bytes(&query->message), query->code);
+        dns_respond(&query->request, buf_bytes(&query->message), DNSMSG_NOERROR);
         free_query(query);
     }
 }
@@ -52,13 +51,12 @@ static void on_directory_complete(struct token_cache_catch_up_wait *wait, enum e
     dns_zone_with_snapshot(&edge->zone, respond_to_unknown_callers, edge);
 }
 
-static void await_directory(const struct dns_request *request, struct bytes message,
-                            enum dnsmsg_rcode code)
+static void await_directory(const struct dns_request *request, struct bytes message)
 {
     struct dns_thread_state *edge = request->edge;
     struct query_awaiting_directory *query = mem_alloc(sizeof(*query));
     query->request = *request;
-    query->code = code;
+    query->request.has_awaited_directory = true;
     buf_init(&query->message, message.len);
     CHECK_OK(buf_append(&query->message, message));
     list_push_back(&edge->unknown_callers, &query->link);
@@ -72,17 +70,25 @@ static void await_directory(const struct dns_request *request, struct bytes mess
     }
 }
 
-void dns_respond(struct dns_request *request, struct bytes message, enum dnsmsg_rcode code)
+bool dns_awaits_directory(struct dns_request *request, struct bytes message,
+                          const struct dns_cfg *cfg)
 {
     /* An instance of this node has a trusted or a private address, and so may recurse. */
-    if (!request->may_recurse || !token_cache_isolation_is_pending(request->edge->node) ||
-        dns_find_calling_service(request) != NULL) {
-        dns_respond_without_waiting(request, message, code);
-    } else if (request->edge->unknown_caller_count == DNS_WAITERS_MAX) {
+    if (!request->may_recurse || request->has_awaited_directory ||
+        !token_cache_isolation_is_pending(request->edge->node)) {
+        return false;
+    }
+    struct dns_parsed_name name;
+    dns_parse_name(cfg, &request->query.question.name, &name);
+    if (name.kind == DNS_FOREIGN || dns_find_calling_service(request) != NULL) {
+        return false;
+    }
+    if (request->edge->unknown_caller_count == DNS_WAITERS_MAX) {
         dns_respond_with_status_only(request, DNS_BUSY);
     } else {
-        await_directory(request, message, code);
+        await_directory(request, message);
     }
+    return true;
 }
 
 void dns_unknown_callers_abort(struct dns_thread_state *edge)

@@ -103,6 +103,7 @@ static void answer_datagram(struct dns_thread_state *edge, const struct udp_data
     request.conn = NULL;
     request.forward = NULL;
     request.agent_recurses = false;
+    request.has_awaited_directory = false;
     request.path = datagram->path;
     request.max = DNSMSG_PLAIN_MAX;
     if (dnsmsg_read_query(datagram->data, &request.query, &code) &&

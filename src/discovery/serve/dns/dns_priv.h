@@ -126,6 +126,7 @@ struct dns_request {
     bool is_remote; /* true if the query came from another machine */
     bool may_recurse;
     bool agent_recurses; /* true if the query came from a client agent that has its own recursors */
+    bool has_awaited_directory;
     uint32_t alias_count;
     struct dnsmsg_query query;
 
@@ -168,19 +169,21 @@ void dns_conns_close(struct dns_thread_state *edge);
 
 /* ---- senders: dns_caller.c ------------------------------------------------------------------- */
 
-/* Responds to a query, now or later. `code` is the result of parsing `message`. Must be called from
- * the callback of dns_zone_with_snapshot. */
-void dns_respond(struct dns_request *request, struct bytes message, enum dnsmsg_rcode code);
-/* Returns the isolated service on this node that has sent the query, or NULL. */
+/* Returns true if the query now waits for the directory of instances, or was rejected because too
+ * many do. The query then passes dns_respond again. `cfg` has the domains that apply to it. */
+bool dns_awaits_directory(struct dns_request *request, struct bytes message,
+                          const struct dns_cfg *cfg);
+/* Returns the deployed service on this node that has sent the query, or NULL. The result is always
+ * NULL in a cluster without isolated services. */
 const struct access_holder *dns_find_calling_service(const struct dns_request *request);
 /* Responds with SERVFAIL to the queries that are waiting for the directory of instances. */
 void dns_unknown_callers_abort(struct dns_thread_state *edge);
 
 /* ---- responses: dns_response.c, dns_records.c ------------------------------------------------ */
 
-/* Like dns_respond, but uses the directory of instances as it is. */
-void dns_respond_without_waiting(struct dns_request *request, struct bytes message,
-                                 enum dnsmsg_rcode code);
+/* Responds to a query, now or later. `code` is the result of parsing `message`. Must be called from
+ * the callback of dns_zone_with_snapshot. */
+void dns_respond(struct dns_request *request, struct bytes message, enum dnsmsg_rcode code);
 /* Returns why a query is malformed or unsupported, or DNS_ANSWERED if it is neither. */
 enum dns_outcome dns_validate_query(const struct dnsmsg_query *query, enum dnsmsg_rcode code);
 /* Sends a response that reports `outcome` and contains no records. */

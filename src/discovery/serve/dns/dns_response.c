@@ -355,8 +355,7 @@ enum dns_outcome dns_validate_query(const struct dnsmsg_query *query, enum dnsms
     return is_built ? DNS_ANSWERED : DNS_NOT_IMPLEMENTED;
 }
 
-void dns_respond_without_waiting(struct dns_request *request, struct bytes message,
-                                 enum dnsmsg_rcode code)
+void dns_respond(struct dns_request *request, struct bytes message, enum dnsmsg_rcode code)
 {
     struct dns_thread_state *edge = request->edge;
     struct dns_response_builder reply;
@@ -369,6 +368,9 @@ void dns_respond_without_waiting(struct dns_request *request, struct bytes messa
     struct dns_agent_settings override;
     bool is_relayed = !request->is_remote && dns_read_agent_settings(message, edge->cfg, &override);
     reply.cfg = is_relayed ? &override.cfg : edge->cfg;
+    if (dns_awaits_directory(request, message, reply.cfg)) {
+        return;
+    }
     request->agent_recurses = is_relayed && override.agent_recurses;
     uint64_t made = edge->zone.sets_built;
     reply.service = NULL;

@@ -20,7 +20,7 @@ enum {
     KERNEL_HELD = 128 * 1024,   /* maximum unsent bytes in the kernel per connection */
     PREFIX = 2,                 /* size of the length prefix of a message */
     QUESTION_MAX = UDP_RECV_MAX,
-    WAITING_MAX = 8,           /* reading pauses when this many queries wait for recursors */
+    WAITING_MAX = 8,           /* reading pauses when this many queries are pending */
     UNSENT_ENOUGH = 16 * 1024, /* reading pauses when this many response bytes are queued */
     IN_MAX = 1024 * 1024,      /* far more than one chunk read by the event loop plus one query */
     OUT_MAX = UNSENT_ENOUGH + (WAITING_MAX + 1) * (PREFIX + DNSMSG_MESSAGE_MAX)
@@ -128,7 +128,7 @@ uint8_t *dns_conn_response_buffer(struct dns_conn *conn)
 void dns_conn_send(struct dns_conn *conn, size_t len)
 {
     if (!list_linked(&conn->link)) {
-        return; /* the connection closed before the recursor responded */
+        return; /* the connection closed while its query was pending */
     }
     struct writer w = writer_of(&conn->out);
     write_u16(&w, __builtin_bswap16((uint16_t)len));

@@ -1,4 +1,5 @@
-/* Keeps a request while its authentication waits for another server or thread.
+/* Keeps a request while its authentication waits for another server or thread, or for the directory
+ * that recognizes deployed instances.
  *
  * The received head is only borrowed, so the wait has a copy, which counts against the node's
  * memory budget. A wait has no deadline: whatever it waits for has a timeout or a bounded queue. */

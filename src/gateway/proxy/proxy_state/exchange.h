@@ -116,7 +116,7 @@ struct gw_exchange {
     struct gw_tcp_port *port;
     struct gw_identity *identity;     /* what the route's policy has verified; holds a reference */
     struct gw_identity *awaited;      /* the result of a wait, until the request is routed again */
-    struct gw_auth_waiter *auth_wait; /* NULL unless GW_ROUTING waits for authentication */
+    struct gw_auth_waiter *auth_wait; /* NULL unless GW_ROUTING waits to know the client */
     struct bytes challenge; /* the value of WWW-Authenticate during a rejection, or empty */
     struct http1_body answer;
     clk_ns timeout; /* from the route or the policy; CLK_NEVER for no timeout */

@@ -4,7 +4,6 @@
  * edge binds its own socket to the common address. */
 #include "gateway/gateway.h"
 
-#include "access/access_isolation.h"
 #include "access_log/log_file.h"
 #include "auth/auth.h"
 #include "gateway/gateway_anomalies.h"
@@ -59,8 +58,7 @@ static void reread_services(struct deployment_follower *follower)
 static bool may_call_service(void *self, const struct conn *conn, struct bytes service)
 {
     const struct gateway_mount *mount = self;
-    return !access_isolation_denies_call(token_cache_service_for_isolation(mount->edge, conn, NULL),
-                                         service);
+    return !token_cache_denies_call(mount->edge, conn, service);
 }
 
 static void on_callers_known(struct token_cache_catch_up_wait *wait, enum err err)
@@ -187,6 +185,7 @@ void gateway_release(struct gateway *gateway)
 static void edge_stopped(void *self)
 {
     struct gateway_mount *mount = self;
+    token_cache_unref(mount->kept_token_cache);
     gateway_feed_close(mount);
     mount->gateway->cfg.deployments.detach(&mount->deployments);
     gateway_release(mount->gateway);
@@ -232,6 +231,7 @@ static void stop_traffic(void *self)
 static void let_go_edge(void *self)
 {
     struct gateway_mount *mount = self;
+    mount->kept_token_cache = token_cache_ref(mount->edge);
     leave_node(mount);
     mount->gateway->cfg.deployments.detach(&mount->deployments);
     (void)sem_post(&mount->gateway->answers);

@@ -42,6 +42,7 @@ struct gateway_mount {
     struct loop_timer await; /* timer used by gateway_await_held */
     struct loop_timer readiness_timer;
     struct token_cache_catch_up_wait callers; /* linked while requests wait for the directory */
+    struct token_cache *kept_token_cache;     /* a reference, from gateway_let_go on */
     struct deployment_follower deployments;
     /* State for receiving calls between services; see gateway_calls.c. */
     struct loop_watch call_watch;

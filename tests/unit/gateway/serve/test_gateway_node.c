@@ -349,25 +349,84 @@ static void the_metrics_are_those_of_every_edge(void **state)
     world_close();
 }
 
-static void a_call_by_name_waits_until_its_isolated_caller_is_recognized(void **state)
+/* Opens a world in which the route works, while the directory lacks an isolated instance. */
+static pid_t open_with_incomplete_directory(void)
 {
-    static const char call[] = "GET /x HTTP/1.1\r\nHost: g.example\r\nX-Service: web\r\n\r\n";
-    (void)state;
-    uint8_t response[4096];
     world_open(1);
     const pid_t origin = start_origin();
     test_on_edge(world.node, caller_open_token_cache, node_edge_at(world.node, 0));
     caller_publish_directory(false);
     put_route("/*", "web");
     register_instance("127.0.0.1", REGISTRY_PASSING);
-    wait_status(200, ""); /* a route does not wait */
+    wait_status(200, "");
+    return origin;
+}
+
+static int call_by_name(void)
+{
+    static const char call[] = "GET /x HTTP/1.1\r\nHost: g.example\r\nX-Service: web\r\n\r\n";
     const int fd = caller_connect(gateway_addr(world.gateway), SOCK_STREAM);
     assert_int_equal(send(fd, call, sizeof(call) - 1, MSG_NOSIGNAL), sizeof(call) - 1);
-    caller_assert_waits(world.node, fd);
-    caller_publish_directory(true);
+    return fd;
+}
+
+static void assert_service_is_hidden(int fd)
+{
+    uint8_t response[4096];
     assert_true(bytes_has_prefix(caller_receive(fd, response, sizeof(response)),
                                  BYTES_LITERAL("HTTP/1.1 404")));
+}
+
+static void a_call_by_name_waits_until_its_isolated_caller_is_recognized(void **state)
+{
+    (void)state;
+    const pid_t origin = open_with_incomplete_directory();
+    const int fd = call_by_name();
+    caller_assert_waits(world.node, fd);
+    caller_publish_directory(true);
+    assert_service_is_hidden(fd);
     test_on_edge(world.node, caller_close_token_cache, node_edge_at(world.node, 0));
+    assert_int_equal(kill(origin, SIGKILL), 0);
+    world_close();
+}
+
+static bool has_denied_one_call(void)
+{
+    BUF_LOCAL(text, SIZE_MAX);
+    assert_int_equal(metrics_print(node_metrics(world.node), &text), ERR_OK);
+    char *copy = mem_dup_bytes(buf_bytes(&text));
+    const bool has = strstr(copy, "reasons_total{edge=\"0\",reason=\"no_service\"} 1\n") != NULL;
+    mem_free(copy);
+    return has;
+}
+
+static void a_caller_that_closes_before_it_is_recognized_is_denied(void **state)
+{
+    (void)state;
+    const pid_t origin = open_with_incomplete_directory();
+    const int fd = call_by_name();
+    assert_int_equal(close(fd), 0);
+    const int later = caller_connect(gateway_addr(world.gateway), SOCK_STREAM);
+    caller_assert_waits(world.node, later);
+    caller_publish_directory(true);
+    for (const int64_t end = now_ms() + DEADLINE_MS; !has_denied_one_call();) {
+        assert_true(now_ms() < end);
+    }
+    assert_int_equal(close(later), 0);
+    test_on_edge(world.node, caller_close_token_cache, node_edge_at(world.node, 0));
+    assert_int_equal(kill(origin, SIGKILL), 0);
+    world_close();
+}
+
+static void the_old_gateway_of_an_upgrade_still_isolates_callers(void **state)
+{
+    (void)state;
+    const pid_t origin = open_with_incomplete_directory();
+    caller_publish_directory(true);
+    assert_service_is_hidden(call_by_name());
+    gateway_let_go(world.gateway);
+    test_on_edge(world.node, caller_close_token_cache, node_edge_at(world.node, 0));
+    assert_service_is_hidden(call_by_name());
     assert_int_equal(kill(origin, SIGKILL), 0);
     world_close();
 }
@@ -380,6 +439,8 @@ int main(void)
         cmocka_unit_test(a_port_in_use_is_named_and_leaves_nothing),
         cmocka_unit_test(the_metrics_are_those_of_every_edge),
         cmocka_unit_test(a_call_by_name_waits_until_its_isolated_caller_is_recognized),
+        cmocka_unit_test(a_caller_that_closes_before_it_is_recognized_is_denied),
+        cmocka_unit_test(the_old_gateway_of_an_upgrade_still_isolates_callers),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
