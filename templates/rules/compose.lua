@@ -4,6 +4,7 @@ local compose_files = require("compose_files")
 local compose_proxies = require("compose_proxies")
 local data = require("data")
 local dockerfile_reader = require("dockerfile_reader")
+local databases = require("databases")
 local documents = require("documents")
 local front_ends = require("front_ends")
 local host = require("host")
@@ -308,6 +309,22 @@ local function is_port_of_another(m, modules, value)
   return false
 end
 
+-- Returns true if a variable has the URL of a database that the user must bring, and now leads to a database by name.
+local function connect_external_database(m, modules, name, value)
+  local sample = value:find("^" .. reader.UNKNOWN) and m.project.modules[1].example[name] or value
+  local scheme, program = re.match(sample, [[^((postgres|mysql|mariadb)[\w+]*)://]])
+  for _, other in pairs(modules) do
+    scheme = not re.has(image_name(other.declared.service), "postg|pg|maria|mysql|timescale") and scheme or nil
+  end
+  if not scheme or m.kind == "image" or m.project.declared_databases.db or is_for_own_server(modules, sample)
+    or re.has(name, "TEST|REPLICA|SOURCE_|TARGET_") then
+    return false
+  end
+  databases.use(m, program)
+  m:provide(name, databases.url(program, scheme))
+  return true
+end
+
 -- No key of the repository is copied. The other passwords of a server that keeps its image are, since code has them too.
 local function take_variables(m, modules)
   local plain = data.new_map() -- The translator reads these for its guesses.
@@ -315,7 +332,8 @@ local function take_variables(m, modules)
     local is_unknown, is_confidential = value:find(reader.UNKNOWN) ~= nil, keys.is_confidential(name, value)
     if m.kind ~= "image" and keys.is_own_key(m, name) or name == "APP_KEY" and m.framework == "Laravel" then
       m.own_keys:add(name)
-    elseif m.kind ~= "image" and value ~= "" and not is_for_own_server(modules, value) and documents.create_key(m, name) then
+    elseif connect_external_database(m, modules, name, value)
+      or m.kind ~= "image" and value ~= "" and not is_for_own_server(modules, value) and documents.create_key(m, name) then
       m.provided:add(name)
     elseif is_unknown and is_confidential and (m.kind == "image" or is_for_own_server(modules, value)) then
       keys.demand(m, name)

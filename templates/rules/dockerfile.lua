@@ -381,6 +381,17 @@ local function replace_doubtful_probe(m)
   m:why("The image's HEALTHCHECK is not used, because %s.", reason)
 end
 
+-- The HEALTHCHECK of an image that listens only on its loopback address passes, but no visitor can connect.
+local function name_loopback_default(m)
+  local settings = m.image.text:gsub("HEALTHCHECK[^\n]*", "") .. data.flatten(m.env) .. read_start(m)
+  if not m.go or not m.port or m.declared or re.has(settings, [[0\.0\.0\.0|:]] .. m.port) or m.examples[1] then
+    return
+  end
+  for _, place in ipairs(places.find(m, [[(?:[lL]isten|[bB]ind)\w*"?[ :=,]+("127\.0\.0\.1:]] .. m.port .. '")')) do
+    places.ask_to_replace(m, place, ('":%s"'):format(m.port), ", because the gateway cannot reach the container's loopback address")
+  end
+end
+
 local function describe(m)
   m.image = reader.read(m, m.dockerfile, m.declared and data.text(m.declared.service, "build", "target"))
   m.examples = examples.read(m)
@@ -410,6 +421,7 @@ local function describe(m)
   end
   choose_commands(m, web_command)
   examples.name_settings(m)
+  name_loopback_default(m)
   local database = not m.is_top and not m.declared
     and re.match(m.image.base, "^(?:.*/)?(postgres|postgis|mysql|mariadb|mongo|redis)(?:[:@]|$)")
   if database then

@@ -92,6 +92,16 @@ function documents.list_addresses(m)
   return found
 end
 
+-- A plain password does not work where the documentation has a hash.
+function documents.name_hashes(m)
+  for name, before in re.each(read(m), [[\b]] .. NAME .. [=[ *[=:] *["']?(\w+:)?\$+2[aby]\$+\d\d\$]=]) do
+    if re.has(m.env[name], "^secret:") then
+      m:add_step("%s takes a hash of bcrypt in place of the password. To create its value, run: htpasswd -nBC 10 %s", name,
+        before ~= "" and "USER" or "user | cut -d: -f2")
+    end
+  end
+end
+
 function documents.apply(m)
   local source = read(m)
   for _, name in ipairs(not m.process and list_required(m:read_all(m.top .. "{README,Readme,readme}.md")) or {}) do

@@ -35,6 +35,8 @@ end
 -- True for an image such as "ghcr.io/owner/shop:latest" in the project "shop".
 local function is_own_image(m, image)
   local name, own = compact((image or ""):match("([^/]*)$"):match("^[^:@]*")), compact(m.folder)
+  local owner = re.match(image, "([^/]+)/(?:server|backend|app)(?:[:@]|$)")
+  name = owner and compact(owner) == own and own or name
   if (re.has(m.folder, "^(?:server|back-?end)$") or is_only_program(m)) and name == compact(m.project.id) then
     return true -- The image of the project's main server has the project's name.
   end

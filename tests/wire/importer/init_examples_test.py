@@ -148,6 +148,24 @@ def the_published_images_of_folders_are_built() -> None:
     project.reports("API_URL of web is http://localhost:8000, which a browser cannot reach")
 
 
+def a_database_outside_of_the_compose_file_is_added() -> None:
+    project = documented("", **{"compose.yaml": "services: {shop: {build: ., environment: ['LINK=postgres://a:b@your-server/c']}}"})
+    check(f"postgres://{POSTGRES_LOGIN}" in project.text, project.text)
+    project.reports("flotilla add postgres")
+
+
+def a_password_that_must_be_a_hash_is_named() -> None:
+    documented("docker run -e ADMIN_PASSWORD='$2b$10$abc' o/shop\n").reports("ADMIN_PASSWORD takes a hash of bcrypt")
+
+
+def an_image_may_have_the_project_as_its_owner() -> None:
+    documented(f"docker run -e CRYPT_KEY={'k' * 32} shop/backend\n").reports("CRYPT_KEY: openssl rand -hex 16 |")
+
+
+def a_default_that_listens_on_loopback_is_named() -> None:
+    documented("", **GO, **{"a.go": 'package main\nvar listenOn = "127.0.0.1:8000"\n'}).reports('with ":8000"')
+
+
 if __name__ == "__main__":
     with HOME:
         sys.exit(run_cases([
@@ -168,4 +186,8 @@ if __name__ == "__main__":
             the_only_dockerfile_of_a_workspace_is_used,
             a_directory_that_the_local_env_file_mounts_is_named,
             the_published_images_of_folders_are_built,
+            a_database_outside_of_the_compose_file_is_added,
+            a_password_that_must_be_a_hash_is_named,
+            an_image_may_have_the_project_as_its_owner,
+            a_default_that_listens_on_loopback_is_named,
             a_copied_binary_with_cgo_is_static]))
