@@ -1,5 +1,6 @@
 -- Leads the properties of a Spring application to its servers and its volume, and finds the SQL files for its tables.
 local databases = require("databases")
+local places = require("places")
 local re = require("re")
 local Set = require("set")
 local text = require("text")
@@ -7,7 +8,7 @@ local working_copy = require("working_copy")
 
 local spring_data = {}
 
-local SERVER_URL = [[^([\w.-]*\.)((?:jdbc-?)?[uU]rl)=(?:\$\{[\w.]*:)?jdbc:(mysql|mariadb|postgresql)://[^?]*(.*)]]
+local SERVER_URL = [[^([\w.-]*\.)((?:jdbc-?)?[uU]rl)=(?:\$\{[\w.]*:)?jdbc:(p6spy:|log4jdbc:)?(mysql|mariadb|postgresql)://[^?]*(.*)]]
 local ABSOLUTE_PATH = [[^([\w.-]+)=(?:\$\{[\w.]*:)?(file:/{0,2})?([A-Za-z]:[/\]|/(?:home|opt|usr/local|data|var|root|www|mnt|srv|Users)/)]]
   .. [[([\w./\-]*)}?$]]
 local CREATES = [[^[ \t]*(?:CREATE TABLE|create table)]]
@@ -36,7 +37,7 @@ end
 
 -- "needs" sets only spring.datasource.url, without options. Pools such as Druid have properties of their own.
 local function connect_database(m)
-  local prefix, key, scheme, query = re.match(m.settings, SERVER_URL)
+  local prefix, key, wrapper, scheme, query = re.match(m.settings, SERVER_URL)
   if m.has_own_database or not prefix or m.env[variable_of(prefix .. key)] or m.image and m.image.env[variable_of(prefix .. key)] then
     return
   end
@@ -50,8 +51,8 @@ local function connect_database(m)
   end
   local options, is_standard = keep_options(query, is_old_driver), prefix .. key == "spring.datasource.url"
   m.database = program
-  if options ~= "" or not is_standard or scheme == "mysql" and program == "mariadb" then
-    local url = ("jdbc:%s://db:%s/app%s"):format(scheme, databases.setting(program, "port"), options)
+  if wrapper .. options ~= "" or not is_standard or scheme == "mysql" and program == "mariadb" then
+    local url = ("jdbc:%s%s://db:%s/app%s"):format(wrapper, scheme, databases.setting(program, "port"), options)
     m:provide(variable_of(prefix .. key), url)
     m:provide("SPRING_DATASOURCE_URL", scheme == "mysql" and program == "mariadb" and url or nil)
   end
@@ -77,7 +78,23 @@ local function connect_redis(m)
   end
 end
 
+-- A property with the application's own port on localhost is the address in its links.
+local function set_public_address(m)
+  local host, port = m.project:public_host(), re.match(m.settings, [[^server\.port=(?:\$\{[\w.]*:)?(\d+)]]) or "8080"
+  local own_address = [[^([\w.-]+)=(?:\$\{[\w.]*:)?http://(?:localhost|127\.0\.0\.1):(?:]] .. port .. [[|\$\{server\.port})(/[\w/-]*)?}?$]]
+  for property, path in re.each(host and #m.project.names == 1 and m.settings or nil, own_address) do
+    local is_for_a_client = re.has(property:lower(), "^(?:spring|management|eureka)[.]|keycloak|issuer|admin|client")
+    m:provide(variable_of(property), not is_for_a_client and "https://" .. host .. path or nil)
+  end
+end
+
 function spring_data.connect(m)
+  -- Later versions have other properties for the forwarding headers.
+  m:set_env("SERVER_USE_FORWARD_HEADERS", re.has(m.spring.version, [[^(?:1\.|2\.[01]$)]]) and "true" or nil)
+  for _, place in ipairs(re.has(m.libraries, "shiro") and places.find(m, [[setCipherKey\(.*"([\w+/]{22}==)"]]) or {}) do
+    place.code = place.code:sub(1, 8) .. "..."
+    places.ask_to_replace(m, place, 'the output of "openssl rand -base64 16"', ". A key in the repository lets anyone forge logins")
+  end
   -- The user has no other profile to choose, and this one has the settings that the application needs.
   if not m.env.SPRING_PROFILES_ACTIVE and not m.image and re.has(m.settings, [[^spring\.profiles\.active=dev$]]) then
     m:set_env("SPRING_PROFILES_ACTIVE", "dev")
@@ -88,6 +105,7 @@ function spring_data.connect(m)
   if not m.declared and not m.needs:has("registry:nacos") then
     connect_database(m)
     connect_redis(m)
+    set_public_address(m)
   end
 end
 
@@ -162,6 +180,11 @@ function spring_data.find_schema(m)
     m.schema_files = Set.new()
   elseif best and m == first_user(m) then
     m.schema_files = Set.new(best):extend(rows:map(function(path) return text.dir(path) == text.dir(best) and path or nil end))
+    local name = re.match(m:read(best), [[^(?:INSERT INTO|CREATE TABLE|insert into|create table) +(`?\w+`?\.)]])
+    if name and m.database ~= "postgres" then
+      m:add_step('In %s, remove "%s" before the names of tables, because the database has another name', text.normalize_path(m.dir .. best),
+        name)
+    end
   end
 end
 

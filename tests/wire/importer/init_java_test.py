@@ -252,6 +252,17 @@ def own_properties_lead_to_the_servers() -> None:
     check("flotilla add mariadb" in output, output)
 
 
+def links_and_cookies_suit_the_public_site() -> None:
+    settings = "server.port=9000\nshop.site-url=http://localhost:9000/\nshop.search=http://localhost:9200\nspring.datasource.url=jdbc:p6spy:mysql://a/b"
+    files = {**SPRING, SETTINGS: settings, "pom.xml": pom("shiro-spring", "mysql-connector-j", more=boot("2.1.0")),
+             "src/main/java/Login.java": f'manager.setCipherKey(Base64.decode("{"a" * 22}=="));'}
+    directory = pathlib.Path(tempfile.mkdtemp(dir=HOME))
+    write(directory, files)
+    output = shell(directory, f"'{PROGRAM}' init --host shop.example.com && cat flotilla.yaml").stdout
+    for part in ("SHOP_SITEURL: https://shop.example.com/", "SERVER_USE_FORWARD_HEADERS: true", "jdbc:p6spy:mysql://db:", "Login.java:1, replace"):
+        check(part in output and "SHOP_SEARCH" not in output, output)
+
+
 def directories_of_the_author_are_replaced() -> None:
     logback = '<configuration><appender class="ch.qos.logback.core.FileAppender"><file>/opt/shop.log</file></appender></configuration>'
     service = service_file({**SPRING, SETTINGS: "shop.upload-dir=D:/pictures/\nshop.prefix=/data/\n", "src/main/resources/logback.xml": logback})
@@ -266,9 +277,10 @@ def shared_modules_have_keys_settings_and_tables() -> None:
     files = maven_build({"web": ["spring-boot-starter-web", "core"]}, {"core": ["mysql-connector-j"]})
     files |= {"core/src/main/java/Tokens.java": 'String JWT_SECRET = "published";', f"web/{SETTINGS}": "spring.profiles.active=@profile@",
               "core/src/main/resources/application-prd.properties": "spring.datasource.url=jdbc:mysql://localhost/shop",
-              "doc/shop-v1.sql": "CREATE TABLE a (b int);\nCREATE TABLE c (d int);", "doc/shop-v2.sql": "CREATE TABLE a (b int);"}
+              "doc/shop-v1.sql": "CREATE TABLE a (b int);\nCREATE TABLE c (d int);", "doc/shop-v2.sql": "CREATE TABLE shop.a (b int);"}
     directory, output = init(files)
     check("In core/src/main/java/Tokens.java:1, replace" in output and "backups load db doc/shop-v2.sql" in output, output)
+    check('remove "shop." before the names of tables' in output, output)
     check("SPRING_PROFILES_ACTIVE: prd" in (directory / "flotilla.yaml").read_text(), output)
 
 
@@ -297,7 +309,8 @@ CASES = [a_service_has_the_dependencies_of_its_shared_modules, a_nacos_client_ne
          dependencies_decide_the_port_and_the_probe, log_files_can_be_written, a_wrapper_that_cannot_run_is_not_used,
          a_build_that_init_cannot_start_is_named, what_the_build_requires_is_named, an_old_jdk_runs_what_it_has_built,
          own_properties_lead_to_the_servers, directories_of_the_author_are_replaced, shared_modules_have_keys_settings_and_tables,
-         a_war_file_gets_tomcat, quarkus_keeps_its_embedded_database, the_manual_of_a_server_is_not_deployed]
+         a_war_file_gets_tomcat, quarkus_keeps_its_embedded_database, the_manual_of_a_server_is_not_deployed,
+         links_and_cookies_suit_the_public_site]
 
 if __name__ == "__main__":
     with tempfile.TemporaryDirectory() as HOME:
