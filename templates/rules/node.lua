@@ -277,6 +277,13 @@ local function find_variables(m)
     .. [[getOrThrow(?:<[a-z]+>)?\(["']([A-Z][A-Z\d_]+)]]) do
     m.required:add(tested .. demanded)
   end
+  -- Code that computes the names of its variables, or validates them with a schema, has those names in a table.
+  local has_table = re.has(m.source, [=[\benv\[[a-z]|[(= ]process\.env[,;)]]=])
+  for name in re.each(has_table and m.source or nil, [=[(?:^[ \t]*|["'])((?:SESSION|JWT|COOKIE|AUTH|APP)_SECRET(?:_KEY)?)["']?[:,]]=]) do
+    m.named:add(name)
+  end
+  -- A password alone creates no account.
+  m.required:add(m.source:find("env.ADMIN_PASSWORD;", 1, true) and re.match(m.source, [[= (?:process\.)?env\.(ADMIN_USERNAME);]]) or nil)
   local standard = "^(?:" .. IN_BROWSER .. "|CI|DEBUG|PWD|TZ|PUBLIC_URL|NETLIFY|VERCEL|(?:NODE|NEXT|VERCEL|JEST|DEV|TEST)_.*)$"
   for name in re.each(m.source, [[\bprocess\.env\.([A-Z][A-Z\d_]+)(?:!? *[,;)}]|!?$| as )]]) do
     m.suspected:add(not re.has(name, standard) and name or nil)

@@ -203,7 +203,15 @@ def generated_files_are_writable_and_data_gets_a_volume() -> None:
     check(not file.get("writable") and file["volumes"] == ["shop-data:flotilla-data"], "uploads would be lost, or the project's files hidden")
 
 
-CASES = [generated_files_are_writable_and_data_gets_a_volume,
+def keys_in_a_table_of_variables_are_generated() -> None:
+    code = "const NAMES = {\n  SESSION_SECRET: 'key',\n};\nconst read = name => process.env[name];\n"
+    code += "const user = process.env.ADMIN_USERNAME;\nconst password = process.env.ADMIN_PASSWORD;\n"
+    directory, report = init({"package.json": package(start="node a.js"), "a.js": code})
+    check("SESSION_SECRET" in effective(directory).get("env", {}) and "required variable ADMIN_USERNAME" in report, report)
+
+
+CASES = [keys_in_a_table_of_variables_are_generated,
+         generated_files_are_writable_and_data_gets_a_volume,
          a_server_gets_a_production_command, a_site_is_built_for_the_top_of_its_host, the_lock_file_selects_the_package_manager_and_its_version,
          a_server_gets_the_front_end_that_it_serves, shared_packages_are_built_in_the_order_of_their_dependencies, the_applications_of_nx_are_services,
          variables_are_connected_or_listed, sveltekit_gets_its_node_adapter, the_links_of_a_standalone_server_stay_valid,
