@@ -19,6 +19,9 @@ RUN a2enmod expires headers remoteip rewrite \
 COPY --from=composer /usr/bin/composer /usr/local/bin/composer
 WORKDIR /var/www/html
 COPY --chown=www-data:www-data . .
+# A lone index.php handles all paths. Its documentation may have the rule for that only for another web server.
+RUN set -- "$DOCUMENT_ROOT"/*.php && if [ $# = 1 ] && [ ! -e "$DOCUMENT_ROOT/.htaccess" ]; then \
+        printf '%s\n' '<Directory /var/www/html>' 'FallbackResource /index.php' '</Directory>' >>/etc/apache2/conf-enabled/flotilla.conf; fi
 ARG COMPOSER_INSTALL=false
 RUN rm -rf .git .flotilla flotilla.yaml && chown www-data:www-data . && chmod 755 . \
     && { [ -e composer.json ] || cd "$DOCUMENT_ROOT"; } \

@@ -102,6 +102,17 @@ local function name_documented_sample(m)
   end
 end
 
+-- A project that does not mention PHP 8 may be older. The syntax could also be in a file that is never loaded.
+local function warn_of_old_syntax(m)
+  local pattern = [[^[^"*/#]*\$\w+\{(?:0|\$i)}]]
+  local declared = m:read_all(DOCUMENTS) .. "PHP " .. (data.text(m:parse("composer.json"), "require", "php") or "")
+  local path = not re.has(declared:upper(), [[PHP.{0,20}\b8\b]]) and re.has(m.source, pattern) and m:find("**/*.php", pattern)
+  if path then
+    m:add_step('%s has syntax that PHP 8 rejects: if the site fails, add PHP_VERSION: "7.4" to "args" under "build". That version '
+      .. "gets no security updates", path)
+  end
+end
+
 -- Returns the version that Composer requires at least, if the preset's is older.
 local function find_newer_version(m)
   return re.match(data.text(m:parse("composer.json"), "require", "php"), [[^[>=^~ ]*(8\.[4-9])\b]])
@@ -121,6 +132,7 @@ function php.describe(m)
   if not m.framework then
     php.connect_database(m)
     name_documented_sample(m)
+    warn_of_old_syntax(m)
   elseif re.has(data.text(m.package, "scripts", "build"), "vite") then
     m.build:add("npm install --no-save --no-audit --no-fund --include=dev", "npm run build")
   end

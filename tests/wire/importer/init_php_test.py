@@ -29,6 +29,22 @@ def composer_may_require_a_newer_version() -> None:
         equal(build.get("args", {}).get("PHP_VERSION"), version)
 
 
+def syntax_of_php_7_is_reported() -> None:
+    files = {"index.php": "<?php\n$first = $name{0};"}
+    Project(files).reports("index.php has syntax that PHP 8 rejects")
+    check("rejects" not in Project({**files, "README.md": "It runs on PHP >= 8.1."}).report, "the README is not trusted")
+
+
+def a_lone_index_gets_all_paths() -> None:
+    for other in "style.css", "login.php", ".htaccess":
+        project = Project({"public/index.php": "<?php", f"public/{other}": ""})
+        write_helpers(project.root)
+        lines = (project.root / ".flotilla/php.dockerfile").read_text().replace("\\\n", "").splitlines()
+        command, = [line.removeprefix("RUN ").replace("/etc/apache2/conf-enabled/", "") for line in lines if "FallbackResource" in line]
+        subprocess.run(["sh", "-c", command], cwd=project.root, env={"DOCUMENT_ROOT": "public"}, check=True)
+        equal((project.root / "flotilla.conf").exists(), other == "style.css")
+
+
 def the_code_and_the_readme_choose_the_database() -> None:
     both = MYSQL + "new SQLite3($file);"
     for files, program in [({"lib/db.inc": MYSQL}, "mariadb"), ({"db.php": both, "README.md": "It needs MariaDB."}, "mariadb"),
@@ -77,4 +93,5 @@ if __name__ == "__main__":
     with HOME:
         sys.exit(run_cases([the_only_folder_with_an_index_is_served, composer_may_require_a_newer_version, the_code_and_the_readme_choose_the_database,
                             an_installer_that_asks_for_the_database_comes_before_a_sample, a_constant_of_a_class_cannot_read_a_variable,
-                            a_sample_without_a_database_is_named_if_the_readme_does, an_image_in_a_copy_knows_that_the_gateway_does_tls]))
+                            a_sample_without_a_database_is_named_if_the_readme_does, an_image_in_a_copy_knows_that_the_gateway_does_tls,
+                            syntax_of_php_7_is_reported, a_lone_index_gets_all_paths]))
