@@ -26,6 +26,10 @@ LOCAL_VERSION, LOCAL_MACHINE = "%d.%d" % sys.version_info[:2], os.uname().machin
 SPARE_SET_BYTES_MAX = 150 << 20  # Larger projects get packages only for the Python versions that the nodes have now.
 # These come from "pip freeze" on Windows or Ubuntu, and cannot be installed.
 FOREIGN_PACKAGES = ["pywin32", "pypiwin32", "pywinpty", "windows-curses", "twisted-iocpsupport", "pkg[-_]resources"]
+# Releases of these packages before the given one can be installed for any Python, but may fail after this minor version.
+LAST_PYTHON_OF_PACKAGES = [("django", (4, 1), 11), ("django", (5, 2), 12), ("flask", (2, 3, 3), 11), ("werkzeug", (2, 3, 5), 11),
+                           ("sqlalchemy", (2, 0, 41), 12), ("pydantic", (2,), 12)]
+LAST_PYTHON_OF_MODULES = {"distutils": 11, "imp": 11, "cgi": 12, "crypt": 12, "imghdr": 12, "pipes": 12}
 
 
 def run(*command: object) -> subprocess.CompletedProcess[str]:
@@ -185,6 +189,28 @@ def make_portable(text: str, omitted: list[str]) -> str:
     return re.sub(r"^psycopg(?![\w.-])(?:\[(.*?)])?", lambda line: f"psycopg[binary{',pool' * ('pool' in (line[1] or ''))}]", text, flags=re.M | re.I)
 
 
+def list_sources() -> list[pathlib.Path]:
+    """Returns the files in the first levels of the project, except for those of tools and tests."""
+    return [path for pattern in ("*.py", "*/*.py", "*/*/*.py") for path in pathlib.Path().glob(pattern)
+            if not re.search(r"(^|/)(\.|setup|_?test|docs?/|scripts/|versioneer)", str(path))]
+
+
+def find_last_python(packages: pathlib.Path) -> tuple[int, str]:
+    """Returns the last minor version of Python on which the project and these packages run, and the reason."""
+    limits = [(sys.maxsize, "")]
+    for name, fixed, last in LAST_PYTHON_OF_PACKAGES:
+        for package in importlib.metadata.distributions(name=name, path=[str(packages)]):
+            if tuple(map(int, re.findall(r"\d+", package.version))) < fixed:
+                limits.append((last, f"{name} {package.version}"))
+    names = "|".join(name for name in LAST_PYTHON_OF_MODULES if not any([*packages.glob(name), *packages.glob(f"{name}.py")]))
+    for path in [*list_sources(), *packages.glob("*.py"), *packages.glob("*/*.py")] if names else []:
+        for name in re.findall(rf"^(?:from|import) (?:\w+, *)*({names})\b", read(path), re.M):
+            # Many packages have a module for their own build, which nothing imports later.
+            if packages not in path.parents or name not in ("distutils", "imp"):
+                limits.append((LAST_PYTHON_OF_MODULES[name], f"the import of {name} in {path.relative_to(packages) if packages in path.parents else path}"))
+    return min(limits)
+
+
 def install(uv: str, extra: list[str], version: str, machine: str, python: object = sys.executable) -> str:
     """Returns an error message, or an empty string. `python` builds the packages that have no wheel."""
     if minor(version) < minor(oldest_version()):
@@ -202,7 +228,7 @@ def install(uv: str, extra: list[str], version: str, machine: str, python: objec
             print(f"Warning: the pinned versions contradict each other, and are installed as they are.\n{first.stderr.strip()}")
     # Older packages expect pkg_resources, which every virtual environment once had, and which setuptools has dropped.
     if done.returncode == 0 and not (target / "pkg_resources").exists() and any(
-            re.search(r"^(import|from) pkg_resources\b", read(path), re.M) for path in target.glob("*/*.py") if path.parent.name != "setuptools"):
+            re.search(r"^(import|from) pkg_resources\b", read(path), re.M) for path in [*list_sources(), *target.glob("*/*.py")] if path.parent.name != "setuptools"):
         done = run(*command, "setuptools<81")
     if (target / "gunicorn").is_dir() and not (target / "gunicorn/__main__.py").exists():  # before version 20.1
         (target / "gunicorn/__main__.py").write_text("from gunicorn.app.wsgiapp import run\nrun()\n")
@@ -216,6 +242,9 @@ def describe_project() -> None:
     pyproject = read("pyproject.toml")
     fields, scripts = (dict(re.findall(r"""^([\w.-]+)\s*=\s*["']([\w.:+-]+)["']""", section(pyproject, f"project{part}") or
                                        section(pyproject, f"tool.poetry{part}"), re.M)) for part in ("", ".scripts"))
+    if "name" not in fields:
+        setup = section(read("setup.cfg"), "metadata") + read("setup.py").rpartition("setup(")[2].replace(",", "\n")
+        fields = dict(re.findall(r"""^\s*(name|version(?=\W*\d))\s*=\s*["']?([\w.+-]+)["']?\)?$""", setup, re.M)[::-1])
     name, version = re.sub(r"[.-]", "_", fields.get("name", "")), fields.get("version", "0")
     for packages in VENDOR.glob("3.*"):
         if name and not any(importlib.metadata.distributions(name=name, path=[str(packages)])):
@@ -317,10 +346,18 @@ def collect(uv: str, extra: list[str], listed: list[str], on_nodes: list[str], m
                      "Install the project's version of Python on this machine or on the nodes, and deploy again.")
         print(f"{error}\nWarning: the release does not run on nodes with Python {', '.join(errors)}.")
     usable = [version for version in needed if version not in errors]
+    last, reason = find_last_python(VENDOR / f"{usable[0]}-{machine}")
+    if too_new := [version for version in usable if minor(version) > last]:
+        print(f"Python {too_new[0]} may be too new for {reason}.")
+        if supply_python(uv, extra, [f"3.{older}" for older in range(last, 9, -1)], machine):
+            for version in too_new:
+                shutil.rmtree(VENDOR / f"{version}-{machine}")
+            return
+        print(f"Warning: if the project fails, upgrade that, or install Python 3.{last} on this machine and deploy again.")
     if minor(pinned) > min(map(minor, usable)):
         print(f"Warning: the project names Python {pinned}, but may run on Python {min(usable, key=minor)}.")
     if sum(path.lstat().st_size for path in (VENDOR / f"{usable[0]}-{machine}").rglob("*")) <= SPARE_SET_BYTES_MAX:
-        usable += [version for version in listed if version not in needed and not install(uv, extra, version, machine)]
+        usable += [version for version in listed if version not in needed and minor(version) <= last and not install(uv, extra, version, machine)]
     print(f"Collected the packages for Python {', '.join(sorted(usable))} on {machine}.")
 
 

@@ -54,12 +54,12 @@ class Project:
         check(done.returncode == code, done)
         return done.stderr if code else done.stdout
 
-    def prepare(self, code: int = 0) -> str:
+    def prepare(self, code: int = 0, version: str = VERSION) -> str:
         uv = self.root.parent / "uv"
         uv.write_text(UV)
         uv.chmod(0o755)
-        return self.run(sys.executable, ".flotilla/prepare.py", VERSION, code=code, PATH=f"{uv.parent}:/usr/bin:/bin",
-                        PIP_INDEX_URL="unused", XDG_CACHE_HOME=str(uv.parent), FLOTILLA_RUNTIMES=f"python={VERSION}")
+        return self.run(sys.executable, ".flotilla/prepare.py", version, code=code, PATH=f"{uv.parent}:/usr/bin:/bin",
+                        PIP_INDEX_URL="unused", XDG_CACHE_HOME=str(uv.parent), FLOTILLA_RUNTIMES=f"python={version}")
 
     def requirements(self) -> list[str]:
         self.prepare()
@@ -182,6 +182,24 @@ def old_packages_get_what_they_expect() -> None:
     check((project.root / "added-setuptools").exists() and any(project.root.glob(".flotilla/build/vendor/*/gunicorn/__main__.py")), "not repaired")
 
 
+def a_project_of_setuptools_finds_its_own_version() -> None:
+    for name, text in ("setup.py", 'setup(\n    name="shop", version="1.2",\n)'), ("setup.cfg", "[metadata]\nname = shop\nversion = 1.2"):
+        project = Project({"app.py": FLASK, "requirements.txt": "flask", name: text})
+        project.prepare()
+        check(project.evaluate("import importlib.metadata as m; print(m.version('shop'))") == "1.2", name)
+
+
+def old_code_asks_for_an_older_python() -> None:
+    def prepare(code: str, flask: str) -> str:
+        project = Project({"app.py": FLASK + code, "requirements.txt": "flask", "setup.py": "import distutils",
+                           f"old/flask-{flask}.dist-info/METADATA": f"Name: flask\nVersion: {flask}\n"})
+        return project.prepare(version="3.99")
+
+    check("too new for flask 2.1.0" in (log := prepare("", "2.1.0")) and "Python 3.11" in log, log)
+    check("too new for the import of cgi in app.py" in (log := prepare("import os, cgi", "3.1.0")), log)
+    check("too new" not in (log := prepare("import cgitools", "3.1.0")), log)
+
+
 def a_python_that_cannot_be_supplied_is_reported() -> None:
     required = Project({"app.py": FLASK, "uv.lock": "", "pyproject.toml": '[project]\nrequires-python = ">=3.99"'})
     check("requires Python 3.99" in required.prepare(code=1), "the release would not start")
@@ -248,4 +266,5 @@ if __name__ == "__main__":
                             a_python_that_cannot_be_supplied_is_reported, an_embedded_front_end_calls_its_own_origin,
                             a_server_gets_the_site_that_it_serves_from_outside_its_directory, old_packages_get_what_they_expect,
                             the_file_that_completes_the_application_is_served, the_command_for_the_first_account_is_named,
-                            migrations_that_expect_tables_do_not_run, files_in_the_instance_directory_are_kept]))
+                            migrations_that_expect_tables_do_not_run, files_in_the_instance_directory_are_kept,
+                            old_code_asks_for_an_older_python, a_project_of_setuptools_finds_its_own_version]))
