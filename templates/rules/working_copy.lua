@@ -74,7 +74,7 @@ local function explain(m, volume)
   m.helpers:add("keep")
   m:why("It writes beside its code, so it runs in a copy of its files on the volume %s.", volume)
   m:why('That limits it to one instance, and each release has a short outage. To avoid that, see "Programs that write beside their '
-    .. 'code" in the guide to deployments.')
+    .. 'code" in the reference of flotilla init.')
 end
 
 -- A release command would update the copy while the old instance uses it, so it runs before the server instead. The
