@@ -94,8 +94,11 @@ local function name_first_account(m)
     command = command:gsub("^python3 %S+", re.match(m.release, [[python3 [\w/-]*manage\.py]]) or "%0")
   end
   command = table.concat(start) .. command
-  m.project.late_steps:add(("After the deployment, create the first account of %s, with a name and a password of your own: flotilla "
-    .. "exec %s -- %s"):format(m.name, m.name, re.has(command, "&&|^FLASK_APP") and "sh -c '" .. command .. "'" or command))
+  -- Such a command may also create the tables, without which the service does not become ready.
+  local time = re.has(command, " (?:setup|init)") and "As soon as flotilla deploy has started an instance, use another terminal to"
+    or "After the deployment,"
+  m.project.late_steps:add(("%s create the first account of %s, with a name and a password of your own: flotilla exec %s -- %s"):format(
+    time, m.name, m.name, re.has(command, "&&|^FLASK_APP") and "sh -c '" .. command .. "'" or command))
 end
 
 -- The tables must exist before the first release, whose page would fail without them.

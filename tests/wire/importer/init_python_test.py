@@ -241,6 +241,7 @@ def the_command_for_the_first_account_is_named() -> None:
          """-- sh -c 'cd flotilla-data/app && export HOME=$PWD && python3 -c "import sys, app as m; sys.exit(m.main())" user add NAME'\n""")]
     for files, step in rows:
         check(step in (report := Project(files).report), report)
+    check("use another terminal" in (report := Project({"app.py": FLASK + command % "setup"}).report), report)
     check("first account" not in Project({"app.py": FLASK, "README.md": "sudo adduser shop\nflask init"}).report, "the command of another program")
 
 
