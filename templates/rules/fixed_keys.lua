@@ -15,7 +15,7 @@ local ASSIGNS = [=[(?:["']?]? *(?:: *[&\w]+ *|string |\[]byte )?(?::=|=>|=|:)|["
 local UNQUOTED = [=[^[ \t]*(?:[\w.]*|(?:jwt|session|cookie|app)-)]=] .. NAME .. [=[ *[=:] *([\w!@+/][!-~]{2,})(?: +#.*| *)$]=]
 -- Templates, parts of expressions, masks, names of headers, settings and terms, algorithms, constants and paths.
 local NO_KEY = [[\$\{| \$[a-z]|^(?:X|Content)-[A-Z]|^(?:[$%{<]|\.\$| *[.+] |\[\**(?:REDACTED|redacted))|]]
-  .. [[^(?:\*+|[a-z]+\.(?:secret|key)|[a-z]+:[a-z]+Key|[HR]S\d+|true|false|null|[\w-]*/.*\.\w+)$]]
+  .. [[^(?:\*+|[.+].*[.+]|[a-z]+\.(?:secret|key)|[a-z]+:[a-z]+Key|[HR]S\d+|true|false|null|[\w-]*/.*\.\w+)$]]
 -- The calls that take a key, by the variable that the key gets.
 local CALLS = {
   { "SESSION_SECRET", [[(?:cookieParser|NewCookieStore|(?:cookie|memstore)\.NewStore|csrf\.Protect|securecookie\.New|]]

@@ -109,7 +109,7 @@ function fixed_logins.ask(m, server)
   end
   if server.host == "db" then
     ask_to_drop_tls(m)
-    for _, place in ipairs(places.find(m, [=[["'`](?:CREATE DATABASE|USE) [\w` ]+;?["'`]]=])) do
+    for _, place in ipairs(places.find(m, [=[["'`](?:CREATE DATABASE|USE) [\w` ]*\w`?;?["'`]]=])) do
       m:add_step('In %s, remove the statement %s, and connect to the database "app"', place.name, place.code)
     end
   end

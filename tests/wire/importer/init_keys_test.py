@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Which texts flotilla init takes for keys and for data directories. init_keys_test.py PROGRAM [CASE...]."""
+"""Which texts flotilla init and add take for keys, directories and logins. init_keys_test.py PROGRAM [CASE...]."""
 
 import sys
 
@@ -15,6 +15,15 @@ def flask(code: str) -> Project:
 def a_mask_and_an_operand_are_no_keys() -> None:
     project = flask('secret = "secret" in request.form\nshown.secret_key = "****"\n')
     check("forge" not in project.report, project.report)
+
+
+def the_parts_of_a_concatenation_are_neither_keys_nor_statements() -> None:
+    project = Project({"index.php": """<?php $code = '<?php define("SHOP_SALT",'.var_export($salt,true).'); ?>';"""})
+    check("forge" not in project.report, project.report)
+    project = Project({"requirements.txt": "flask\npymysql", "app.py": FLASK + """import pymysql
+run("CREATE DATABASE IF NOT EXISTS `" + name + "`")
+run("USE `shop`")"""})
+    check("app.py:4" not in project.report and "app.py:5, remove the statement" in project.report, project.report)
 
 
 def the_name_of_a_session_entry_is_no_key() -> None:
@@ -42,7 +51,15 @@ def an_imported_module_is_no_data_directory() -> None:
     check(":/app/data" in project.text and "routes/upload" not in project.text, project.text)
 
 
+def a_service_with_its_own_jdbc_url_needs_no_other_driver() -> None:
+    check("must include" in Project(spring("")).run("add", "mariadb"), "the driver is not named")
+    project = Project(spring(""))
+    (project.root / "flotilla.yaml").write_text(project.text + "env:\n  SPRING_DATASOURCE_URL: jdbc:mysql://db/app\n")
+    check("must include" not in project.run("add", "mariadb"), project.text)
+
+
 if __name__ == "__main__":
     with HOME:
         sys.exit(run_cases([a_mask_and_an_operand_are_no_keys, the_name_of_a_session_entry_is_no_key, a_published_key_of_a_cipher_is_required,
-                            a_switch_of_an_earlier_stage_is_no_secret, an_imported_module_is_no_data_directory]))
+                            a_switch_of_an_earlier_stage_is_no_secret, an_imported_module_is_no_data_directory,
+                            the_parts_of_a_concatenation_are_neither_keys_nor_statements, a_service_with_its_own_jdbc_url_needs_no_other_driver]))

@@ -6,9 +6,12 @@ rows = {
   'wire_init_again': {},
   'wire_init_compose': {},
   'wire_init_declarations': {'priority': 1},
+  'wire_init_examples': {},
   'wire_init_go': {},
   'wire_init_java': {},
+  'wire_init_keys': {},
   'wire_init_node': {},
+  'wire_init_php': {},
   'wire_init_python': {},
   'wire_modernize': {},
 }

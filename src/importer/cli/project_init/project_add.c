@@ -286,7 +286,8 @@ static void print_summary(const struct addition *a)
             (void)printf("Django then uses %s. The data of its previous database is not copied.\n",
                          name);
         }
-        if (a->is_user[i] && find_variable(m, "SERVER_FORWARDHEADERSSTRATEGY").len > 0) {
+        if (a->is_user[i] && find_variable(m, "SERVER_FORWARDHEADERSSTRATEGY").len > 0 &&
+            find_variable(m, "SPRING_DATASOURCE_URL").len == 0) {
             (void)printf(
                 "%.*s also gets the variables of Spring Boot. Its build must include %s.\n",
                 BYTES_PRINT(m->name), a->kind->java_driver);
