@@ -19,10 +19,11 @@ keys.KEY_NAME = "SECRET(?:_?(?:KEY|STRING|PHRASE|TOKEN))?(?:_BASE)?$|(?:JWT|SESS
 -- A variable such as SESSION_KEY may also hold the name of an entry in a session or of a cookie.
 keys.ENTRY_NAME = "^(?:.*_)?(?:SESSION|COOKIE|TOKEN|CSRF|HASH)_?KEY$"
 
--- True if the value of such a variable is an identifier of several words, none of which suggests a key.
+-- True if the value of such a variable is an identifier whose words say what an entry holds, and do not suggest a key.
 function keys.is_entry_name(variable, value)
   return re.has(variable, keys.ENTRY_NAME) and re.has(value, "^_?[A-Za-z]+(?:[_-][A-Za-z]+|[a-z][A-Z][a-z]+)+$")
-    and not re.has(value:lower(), "secret|key|change|pass|random|sign")
+    and re.has(value:lower(), "token|session|cookie|csrf|code|user|state") and not re.has(variable, "JWT|SIGNING")
+    and not re.has(value:lower(), "secret|key|change|pass|random|signing")
 end
 
 -- True for a text that names another party, whose keys cannot be generated.

@@ -30,8 +30,8 @@ def the_name_of_a_session_entry_is_no_key() -> None:
     project = flask('# Read after the sign-up.\ndef sign_up(): pass\nSESSION_KEY = "_pending_user"\n')
     check("forge" not in project.report, project.report)
     flask('def sign_up(): pass\nSESSION_KEY = "change_me"\n').reports("app.py:4", "forge")
-    project = Project(spring("login.token.key=login_token\nlogin.session.key=a8f3c1\n"))
-    check("LOGIN_TOKEN_KEY" not in project.text and "LOGIN_SESSION_KEY" in project.text, project.text)
+    project = Project(spring("login.token.key=login_token\nlogin.session.key=acme-shop\njwt.token.key=shop-token\n"))
+    check("LOGIN_TOKEN_KEY" not in project.text and "LOGIN_SESSION_KEY" in project.text and "JWT_TOKEN_KEY" in project.text, project.text)
 
 
 def a_published_key_of_a_cipher_is_required() -> None:
