@@ -202,7 +202,8 @@ def find_last_python(packages: pathlib.Path) -> tuple[int, str]:
         for package in importlib.metadata.distributions(name=name, path=[str(packages)]):
             if tuple(map(int, re.findall(r"\d+", package.version))) < fixed:
                 limits.append((last, f"{name} {package.version}"))
-    names = "|".join(name for name in LAST_PYTHON_OF_MODULES if not any([*packages.glob(name), *packages.glob(f"{name}.py")]))
+    names = "|".join(name for name in LAST_PYTHON_OF_MODULES
+                     if not any((place / file).exists() for place in (packages, pathlib.Path(), pathlib.Path("src")) for file in (name, f"{name}.py")))
     for path in [*list_sources(), *packages.glob("*.py"), *packages.glob("*/*.py")] if names else []:
         for name in re.findall(rf"^(?:from|import) (?:\w+, *)*({names})\b", read(path), re.M):
             # Many packages have a module for their own build, which nothing imports later.

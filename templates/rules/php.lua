@@ -92,13 +92,15 @@ function php.connect_database(m)
 end
 
 -- Without a database, only the documentation shows that the application needs a copy of a sample.
-local function name_documented_sample(m)
+local function name_documented_sample(m, root)
   local documents = m:read_all(DOCUMENTS)
   local sample, wanted = samples.find(m, function(path, missing)
     return documents:find(path:match("[^/]*$"), 1, true) and m.source:find(missing:match("[^/]*$"), 1, true)
   end)
   if sample and not m.database and not m:find(INSTALLERS) then
     m:add_step("Copy %s to %s, and replace its keys, passwords and addresses", sample, wanted)
+    -- Apache would send such a file to any visitor. A script may be meant for the browser.
+    m.private_paths:add(text.starts_with(wanted, root) and not re.has(wanted, [[\.(?:php|js)$]]) and "/" .. wanted:sub(#root + 1) or nil)
   end
 end
 
@@ -131,7 +133,7 @@ function php.describe(m)
   m:why("Apache serves %s, in an image with PHP %s.", root ~= "" and root .. "/" or "the whole repository", find_newer_version(m) or "8.3")
   if not m.framework then
     php.connect_database(m)
-    name_documented_sample(m)
+    name_documented_sample(m, root ~= "" and root .. "/" or "")
     warn_of_old_syntax(m)
   elseif re.has(data.text(m.package, "scripts", "build"), "vite") then
     m.build:add("npm install --no-save --no-audit --no-fund --include=dev", "npm run build")

@@ -70,6 +70,8 @@ def a_sample_without_a_database_is_named_if_the_readme_does() -> None:
     files = {"index.php": "<?php require 'settings.php';", "settings.dist.php": "<?php $title = '';"}
     Project({**files, "README.md": "Begin with settings.dist.php."}).reports("Copy settings.dist.php to settings.php")
     check("Copy" not in Project(files).report, "an optional file is demanded")
+    project = Project({"web/index.php": "<?php read('config.json');", "web/config.example.json": "{}", "README.md": "See config.example.json."})
+    equal(project.services["shop"]["private_paths"], ["/config.json"])
 
 
 def an_image_in_a_copy_knows_that_the_gateway_does_tls() -> None:

@@ -191,13 +191,13 @@ def a_project_of_setuptools_finds_its_own_version() -> None:
 
 def old_code_asks_for_an_older_python() -> None:
     def prepare(code: str, flask: str) -> str:
-        project = Project({"app.py": FLASK + code, "requirements.txt": "flask", "setup.py": "import distutils",
+        project = Project({"app.py": FLASK + code, "requirements.txt": "flask", "setup.py": "import distutils", "pipes.py": "",
                            f"old/flask-{flask}.dist-info/METADATA": f"Name: flask\nVersion: {flask}\n"})
         return project.prepare(version="3.99")
 
     check("too new for flask 2.1.0" in (log := prepare("", "2.1.0")) and "Python 3.11" in log, log)
     check("too new for the import of cgi in app.py" in (log := prepare("import os, cgi", "3.1.0")), log)
-    check("too new" not in (log := prepare("import cgitools", "3.1.0")), log)
+    check("too new" not in (log := prepare("import cgitools\nimport pipes", "3.1.0")), log)
 
 
 def a_python_that_cannot_be_supplied_is_reported() -> None:
