@@ -1,5 +1,5 @@
 #!/bin/sh
-# Runs the node's Java if it is new enough, or else the runtime in the release. An old runtime in the release comes first.
+# Runs the node's Java if it is new enough, or else the runtime in the release. With the file prefer-vendor, that is tried first.
 here=$(dirname "$0")
 needed=$(cat "$here/java-version")
 first=java

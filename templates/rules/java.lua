@@ -212,6 +212,9 @@ local function describe_war(m)
   m.command = "java -jar target/webapp-runner.jar --port $PORT -Aaddress=$HOST --temp-directory $STATE_DIRECTORY/tomcat "
     .. (m.project:public_host() and "--proxy-base-url https://" .. m.project.host .. " " or "") .. "target/webapp"
   m.include:add("target/webapp", "target/webapp-runner.jar")
+  if m.source:find("getRealPath(", 1, true) and not working_copy.creates_files(m) then
+    m:add_step('If %s stores uploads among its pages, add a volume for that directory of target/webapp under "volumes"', m.folder)
+  end
   m:why("The build makes a WAR file, so the release includes Tomcat.")
 end
 

@@ -19,7 +19,7 @@ local function rank(m)
   local is_project = m.name == m.project.id
   if m.entry_rank then
     return m.entry_rank, m.entry_reason
-  elseif not is_project and re.has(m.name, "(?:^|-)(?:samples?|examples?|dev|demo)(?:-|$)") then
+  elseif not is_project and re.has(m.name, "(?:^|-)(?:samples?|examples?|dev)(?:-|$)") then
     return 9.5, "it is the only server"
   elseif not is_project and m.is_front_end and re.has(m.name, "^(?:docs?|documentation|storybook)$") then
     return 9.5, "it is the only site"

@@ -74,12 +74,17 @@ end
 -- A profile that Maven fills in is usually that for development.
 local function activate_production_profile(m)
   local active = re.match(m.settings, [[^spring\.profiles\.active=(?:\$\{[\w.]+:)?([^}]*)]]) or "dev"
-  local development = [[^[$@].*|\b(?:dev|development|local)\b]]
-  for _, profile in ipairs(re.has(active, development) and { "prod", "production", "prd", "pro" } or {}) do
+  local development = [[^[$@].*|^(?:dev|development|local)$]]
+  local others, is_for_development = Set.new(), false
+  for name in active:gmatch("[^, ]+") do
+    is_for_development = is_for_development or re.has(name, development)
+    others:add(not re.has(name, development) and name or nil)
+  end
+  for _, profile in ipairs(is_for_development and { "prod", "production", "prd", "pro" } or {}) do
     local settings = spring.read_settings(m, profile)
     -- An empty profile cannot replace the only one that has settings.
     if settings ~= "" or m:find(RESOURCES .. "application-" .. profile .. FORMATS) and spring.read_settings(m, "dev") == "" then
-      active = re.replace(active, development, profile)
+      active = table.concat(Set.new(profile):extend(others), ",")
       m:set_env("SPRING_PROFILES_ACTIVE", active)
       m:why("It has the profile %s, which is activated.", profile)
       break

@@ -1,4 +1,4 @@
--- Leads the properties of a Spring application to its servers and its volume, and finds the SQL files for its tables.
+-- Points the properties of a Spring application at its servers and its volume, and finds the SQL files for its tables.
 local databases = require("databases")
 local places = require("places")
 local re = require("re")
@@ -37,7 +37,9 @@ end
 
 -- "needs" sets only spring.datasource.url, without options. Pools such as Druid have properties of their own.
 local function connect_database(m)
-  local prefix, key, wrapper, scheme, query = re.match(m.settings, SERVER_URL)
+  -- Beside Spring's own data source, any other address is that of a foreign database.
+  local own = re.match(m.settings, [[^spring\.datasource\.url=.+]])
+  local prefix, key, wrapper, scheme, query = re.match(own or m.settings, SERVER_URL)
   if m.has_own_database or not prefix or m.env[variable_of(prefix .. key)] or m.image and m.image.env[variable_of(prefix .. key)] then
     return
   end
@@ -112,6 +114,9 @@ end
 -- A directory of the author's computer is not writable for a process, and is lost with the container of an image.
 function spring_data.move_directories(m)
   local seen = {}
+  if (m.settings .. m.source):find("${user.home}", 1, true) then
+    m.source = m.source .. '\n"user.home"\n' -- The rules for storage look for this form.
+  end
   -- Tomcat's real paths are in a temporary directory, unless the working directory has "public".
   if m.kind == "spring" and not m.release and m.source:find("getRealPath(", 1, true) and working_copy.creates_files(m) then
     m.spring.dirs:add("public")
@@ -120,8 +125,10 @@ function spring_data.move_directories(m)
     local path = (root:gsub("^.:", "") .. rest):gsub("[/\\]+", "/")
     local is_directory = not seen[property] and not re.has(path, [[\.\w{1,4}$|/s?bin/|/\.\./]])
       and (root:find(":") or scheme ~= "" or re.has(property:lower(), "(?:path|dir|directory|folder|locations?|home|root|profile)$"))
-      and not re.has(property, [[^logging\.file\.|context-?[pP]ath$|^management\.]])
-    local is_scratch = re.has(property:lower(), [[(?:^|[.-])log|te?mp\b|te?mp-?(?:dir|path)|^server\.|multipart]])
+      and not re.has(property, [[^logging\.file\.|^management\.|^spring\.(?:data|mvc|webflux)\.]])
+      and (root:find(":") or scheme ~= "" or not re.has(property:lower(), "(?:context|servlet)[.-]?path|ur[li]|success|redirect|login"))
+    local is_scratch = re.has(property:lower(), [[(?:^|[.-])(?:log(?:s|ging|back|file)?|te?mp)(?:dir|path)?(?:[.-]|$)|]]
+      .. [[^server\.(?:tomcat|undertow|jetty)\.]])
     seen[property] = true
     if is_directory and m.image then
       local is_overridden = m.env[variable_of(property)] or m.image.text:find(property, 1, true)
@@ -147,7 +154,7 @@ end
 -- Returns a number that is higher for a later version in a file's name.
 local function version_in(path)
   local major, minor = path:match("(%d+)[._]?(%d*)[^/]*$")
-  return major and tonumber(major) + (tonumber(minor) or 0) / 1000 or 0
+  return major and #major < 3 and tonumber(major) + (tonumber(minor) or 0) / 1000 or 0
 end
 
 -- Returns the first service with a database. The others share that database and its tables.
@@ -169,7 +176,7 @@ function spring_data.find_schema(m)
       .. "migrations?|templates?|plugins?|target)[/_.-]") and not path:find("[%c']")
     local content = is_wanted and m:read(path) or ""
     local _, count = re.replace(content, CREATES, "\0"):gsub("%z", "")
-    local score = count > 0 and count + version_in(path) * 5 % 50 or 0
+    local score = count > 0 and count * (1 + math.min(version_in(path), 9) / 10) or 0
     if score > best_score then
       best, best_score = path, score
     end

@@ -269,6 +269,10 @@ def directories_of_the_author_are_replaced() -> None:
     for part in ("mkdir -p data/pictures/ &&", "-Dshop.upload-dir=$PWD/data/pictures/", "-Dlogging.config=logback-console.xml"):
         check(part in service["run"], service)
     check("shop.prefix" not in service["run"] and "shop-data" in str(service["volumes"]), service)
+    run = service_file({**SPRING, SETTINGS: "shop.logo-dir=/var/logos\nshop.success-path=/home/index\n"})["run"]
+    check("-Dshop.logo-dir=$PWD/data/" in run and "success-path" not in run, run)
+    run = service_file({**SPRING, SETTINGS: "shop.dir=${user.home}/a", "src/main/java/Upload.java": "file.transferTo(path);"})["run"]
+    check("HOME=$PWD" in run, run)
     service = service_file({**SPRING, "src/main/java/Upload.java": 'file.transferTo(new File(context.getRealPath("/")));'})
     check("mkdir -p public &&" in service["run"], service)
 
@@ -277,7 +281,8 @@ def shared_modules_have_keys_settings_and_tables() -> None:
     files = maven_build({"web": ["spring-boot-starter-web", "core"]}, {"core": ["mysql-connector-j"]})
     files |= {"core/src/main/java/Tokens.java": 'String JWT_SECRET = "published";', f"web/{SETTINGS}": "spring.profiles.active=@profile@",
               "core/src/main/resources/application-prd.properties": "spring.datasource.url=jdbc:mysql://localhost/shop",
-              "doc/shop-v1.sql": "CREATE TABLE a (b int);\nCREATE TABLE c (d int);", "doc/shop-v2.sql": "CREATE TABLE shop.a (b int);"}
+              "doc/patch-2024.sql": "CREATE TABLE c (d int);", "doc/shop-v1.sql": "CREATE TABLE a (b int);",
+              "doc/shop-v2.sql": "CREATE TABLE shop.a (b int);"}
     directory, output = init(files)
     check("In core/src/main/java/Tokens.java:1, replace" in output and "backups load db doc/shop-v2.sql" in output, output)
     check('remove "shop." before the names of tables' in output, output)
