@@ -309,7 +309,7 @@ local function is_port_of_another(m, modules, value)
   return false
 end
 
--- Returns true if a variable has the URL of a database that the user must bring, and now leads to a database by name.
+-- Returns true if a variable has the URL of a database that the user must bring, and now has that of a new server.
 local function connect_external_database(m, modules, name, value)
   local sample = value:find("^" .. reader.UNKNOWN) and m.project.modules[1].example[name] or value
   local scheme, program = re.match(sample, [[^((postgres|mysql|mariadb)[\w+]*)://]])
@@ -317,7 +317,8 @@ local function connect_external_database(m, modules, name, value)
     scheme = not re.has(image_name(other.declared.service), "postg|pg|maria|mysql|timescale") and scheme or nil
   end
   if not scheme or m.kind == "image" or m.project.declared_databases.db or is_for_own_server(modules, sample)
-    or re.has(name, "TEST|REPLICA|SOURCE_|TARGET_") then
+    or re.has(name, "TEST|REPLICA|SOURCE_|TARGET_") or re.has(data.flatten(m.env), "db-password")
+    or not re.has(sample, [[(?:@|//)(?:localhost|127\.|host\.docker|your|<|[\w-]+[:/]|[\w.-]*example\.)[^@]*$]]) then
     return false
   end
   databases.use(m, program)

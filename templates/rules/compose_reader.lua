@@ -13,7 +13,7 @@ local reader = {}
 -- Stands for the value of a variable that the repository does not set.
 reader.UNKNOWN = "\u{fffd}"
 -- Likewise for ${NAME:?}, without which Compose does not start.
-reader.REQUIRED = reader.UNKNOWN .. reader.UNKNOWN
+reader.REQUIRED = reader.UNKNOWN .. "\u{fffc}"
 
 local BOOLEANS = "^(?:init|read_only|privileged|stdin_open|tty|internal|external|disable|nocopy|create_host_path|required)$"
 

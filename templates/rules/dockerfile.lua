@@ -46,7 +46,7 @@ end
 local function has_retired_base(m, name)
   local image = m.kind == "spring" and reader.read(m, name)
   return image and re.has(image.base, "(?:^|/)(?:java|openjdk|adoptopenjdk|jdk-?8|java-?8)(?:[:/]|$)")
-    and not re.has(image.text, [[\b(?:mvnw?|gradlew?) ]])
+    and not re.has(image.text, [[\b(?:mvnw?|gradlew?) |^RUN .*\b(?:install|apk add)\b|^VOLUME .*/(?:[^t]|t[^m])]])
 end
 
 -- True for an image that exposes a port and has a command, whatever the rules of its language have found.
@@ -152,7 +152,7 @@ local function read_release_hooks(m, file, path)
   local settings, before, after = m:read_settings(file), Set.new(), Set.new()
   for key, command in re.each(settings, [[^(before\.hooks|builds\.hooks\.pre|builds\.hooks\.post)(?:\.cmd)?=(.*)]]) do
     command = command:gsub("{{ *%.Path *}}", path)
-    if re.has(command, [[^make(?: [\w./=-]+)+$]]) then
+    if re.has(command, [[^make(?: [\w./=-]+)+$]]) and not re.has(command, "publish|release|push|upload|deploy|sign|install") then
       (key:find("post") and after or before):add(m.cd .. command)
     elseif not command:find("^go mod ") then
       return nil

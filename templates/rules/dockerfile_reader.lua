@@ -101,7 +101,8 @@ end
 function reader.find_variant(top)
   local found = {}
   for _, path in ipairs(top:list("{,docker/,deploy/,build/}{Dockerfile{,.*,-*},*.{D,d}ockerfile}")) do
-    local is_other = re.has(path:lower(), "dev|test|e2e|ci$|base|doc[^k]|debug|arm|rpi|root|lambda|ignore|builder|demo|^dockerfile$")
+    local is_other = re.has(path:lower(), "dev|test|e2e|ci$|base|doc[^k]|debug|arm|rpi|root|lambda|ignore|builder|demo|^dockerfile$|"
+      .. "worker|celery|cron|job|migrat|lint|cli|tool")
     local image = not is_other and text.is_safe_word(path) and reader.read(top, path)
     found[#found + 1] = image and image.entrypoint .. image.command ~= "" and re.has(image.text, [[^(?:COPY|ADD)(?: --[^ ]+)* \./? ]])
       and path or nil

@@ -28,16 +28,17 @@ end
 -- Returns the command that the documentation gives for a key, in the line of its variable or in the comments above.
 local function find_recipe(source, name)
   local word = [[\b]] .. re.quote(name) .. [[\b]]
-  return re.match(source, word .. "[^=]*=?[^=]*(" .. RECIPE .. ")")
+  return re.match(source, word .. "(?:[^A-Z]|[A-Z][a-z])*(" .. RECIPE .. ")")
     or re.match(source, "^[ \t]*#[^=]*(" .. RECIPE .. [[).*\n(?:[ \t]*#[^=]*\n)*[-# \t]*]] .. word)
 end
 
 -- Without a command, an example may still show the length that a cipher needs. Most programs take 64 hexadecimal digits.
-local function guess_recipe(source, name)
+local function guess_recipe(m, source, name)
   local lines = re.match(source, [[^(?:[ \t]*#[^=]*\n)*.*\b]] .. re.quote(name) .. [[\b *[=:].*]])
   local value = re.match(lines, name .. [=[ *[=:] *["']?([^"' ]*)]=]) or ""
   local is_short = #value == 32 or re.has((lines or ""):lower(), "32[ _-]?(?:char|bytes?[ _-]long)")
     and not re.has(lines:lower(), "least|min|64")
+  is_short = is_short or re.has(m.source, [=[Buffer\.from\(process\.env\.]=] .. re.quote(name) .. [[\)]])
   return (#value == 44 and value:find("=$") or re.has((lines or ""):lower(), "base64|fernet")) and "openssl rand -base64 32"
     or is_short and "openssl rand -hex 16" or "openssl rand -hex 32"
 end
@@ -46,7 +47,7 @@ end
 function documents.create_key(m, name)
   local recipe = re.has(name, "(?:KEY|SECRET|SALT|PEPPER)$") and not keys.is_foreign(name) and not keys.is_login_password(m, name)
     and not m.env[name] and not m.framework
-    and (find_recipe(read(m), name) or re.has(name, CIPHER_KEY) and guess_recipe(read(m), name))
+    and (find_recipe(read(m), name) or re.has(name, CIPHER_KEY) and guess_recipe(m, read(m), name))
   if recipe == "openssl rand -hex 32" then
     keys.generate(m, name)
   elseif recipe then
@@ -96,7 +97,7 @@ end
 function documents.name_hashes(m)
   for name, before in re.each(read(m), [[\b]] .. NAME .. [=[ *[=:] *["']?(\w+:)?\$+2[aby]\$+\d\d\$]=]) do
     if re.has(m.env[name], "^secret:") then
-      m:add_step("%s takes a hash of bcrypt in place of the password. To create its value, run: htpasswd -nBC 10 %s", name,
+      m:add_step("%s requires a bcrypt hash in place of the password. To create its value, run: htpasswd -nBC 10 %s", name,
         before ~= "" and "USER" or "user | cut -d: -f2")
     end
   end

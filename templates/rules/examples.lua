@@ -214,14 +214,13 @@ function examples.connect_databases(m)
   end
 end
 
--- Arguments are copied unless one is a secret or a placeholder, or turns off a protection.
+-- Only a subcommand and a listen address are copied. Any other argument may name data, or turn off a protection.
 local function follow_arguments(m, arguments)
   local words = shell.split(arguments)
-  local is_plain = re.has(arguments, [[^[\w ./:=,-]+$]]) and not re.has(arguments:lower(),
-    "secret|pass|token|key|your|example|localhost|127|insecure|auth|demo|dev|debug|help|version|init|setup|migrat|user|admin|conf")
-  if is_plain and m.examples[1].port and re.has(words[1], "^(?:-|(?:serve|server|web|start|run)$)") then
+  local option = [[--?(?:host|port|listen|bind|addr|address)[ =](?:0\.0\.0\.0|(?:0\.0\.0\.0)?:?\d+) ]]
+  if m.examples[1].port and re.has(arguments .. " ", "^(?:(?:serve|server|web|start|run) )?(?:" .. option .. ")*$") then
     data.put(m.container, "args", words)
-    m:why("The documentation starts its image with arguments, which are copied.")
+    m:why('The documentation starts its image with the arguments "%s".', arguments)
   else
     m:add_step('The documentation starts the image of %s with the arguments "%s": list those that it needs as "args" under '
       .. '"container", and give each directory for data a volume', m.folder, arguments)

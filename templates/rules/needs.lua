@@ -201,7 +201,7 @@ local function find_address_variables(m)
       and variables.is_own_address(m, name, found.value) and not (m.image and m.image.env[name]))
   end
   for _, name in ipairs(#m.project.names == 1 and m.required or {}) do
-    add(name, variables.is_own_address(m, name, "https://example.com") and not name:find("HOST$"))
+    add(name, variables.is_own_address(m, name, ""))
   end
   for name in data.entries(m.kind ~= "image" and m.declared and m.declared.variables) do
     add(name, variables.is_own_address(m, name, ""))

@@ -39,8 +39,9 @@ def the_first_complete_example_counts() -> None:
 
 
 def plain_arguments_are_copied() -> None:
-    project = documented("docker run -p 80:8000 o/shop serve --store /data\n", Dockerfile='FROM debian\nENTRYPOINT ["/shop"]\n')
-    equal(project.services["shop"]["container"]["args"], ["serve", "--store", "/data"])
+    project = documented("docker run -p 80:8000 o/shop serve --port 8000\n", Dockerfile='FROM debian\nENTRYPOINT ["/shop"]\n')
+    equal(project.services["shop"]["container"]["args"], ["serve", "--port", "8000"])
+    documented("docker run -p 80:8000 o/shop --store /data\n", Dockerfile='FROM debian\nENTRYPOINT ["/shop"]\n').reports("a volume")
 
 
 def a_process_gets_the_keys_of_the_documented_image() -> None:
@@ -155,7 +156,7 @@ def a_database_outside_of_the_compose_file_is_added() -> None:
 
 
 def a_password_that_must_be_a_hash_is_named() -> None:
-    documented("docker run -e ADMIN_PASSWORD='$2b$10$abc' o/shop\n").reports("ADMIN_PASSWORD takes a hash of bcrypt")
+    documented("docker run -e ADMIN_PASSWORD='$2b$10$abc' o/shop\n").reports("ADMIN_PASSWORD requires a bcrypt hash")
 
 
 def an_image_may_have_the_project_as_its_owner() -> None:
