@@ -248,7 +248,13 @@ end
 
 -- True if the clients get the password only from variables, so that all of them can be given another.
 local function is_only_in_variables(modules, server, variable, password)
-  local is_used = variable:find("ROOT") ~= nil and name_copies_of_password(server, password) == ""
+  local copies
+  local function list_copies() -- This reads the whole repository.
+    copies = copies or name_copies_of_password(server, password)
+    return copies
+  end
+
+  local is_used = variable:find("ROOT") ~= nil and list_copies() == ""
   for _, m in pairs(modules) do
     local service = m.declared.service
     local commands = data.flatten(service, "command") .. data.flatten(service, "entrypoint") .. data.flatten(service, "healthcheck")
@@ -257,7 +263,7 @@ local function is_only_in_variables(modules, server, variable, password)
     end
     for _, mount in ipairs(data.list(service, "volumes")) do
       local dir = relative_dir(m.project, data.text(mount, "source"))
-      if dir and name_copies_of_password(server, password):find(dir:sub(1, -2), 1, true) then
+      if dir and list_copies():find(dir:sub(1, -2), 1, true) then
         return false
       end
     end
@@ -290,6 +296,56 @@ local function replace_passwords(project, modules)
       end
     end
   end, function(m) return m.declared and is_foreign(m) end)
+end
+
+-- Returns the variables of published images that have the same key as the variable `name` of `m`. If the built services
+-- have that value under several names, it may be a placeholder such as "changeme", so only the same name counts.
+local function list_copies_of_key(m, name)
+  local key, copies, is_ambiguous = reader.template(m.declared.service, name), {}, false
+  m.project:each(function(other)
+    for variable in data.entries(other.declared.variables) do
+      local is_same = reader.template(other.declared.service, variable) == key
+      if is_same and other.kind ~= "image" then
+        is_ambiguous = is_ambiguous or variable ~= name
+      elseif is_same and not re.has(variable, "PASS|PWD|USER|NAME|DB$|DATABASE") and (keys.is_confidential(variable) or #key >= 8) then
+        copies[#copies + 1] = { module = other, name = variable }
+      end
+    end
+  end, function(other) return other.declared and key and key ~= "" end)
+  for at = #copies, 1, -1 do
+    if is_ambiguous and copies[at].name ~= name then
+      table.remove(copies, at)
+    end
+  end
+  return copies
+end
+
+-- A published image that shares a key with a built service gets the same new key.
+local function replace_shared_keys(m)
+  for name in data.entries(m.declared.variables) do
+    local copies = keys.is_confidential(name) and list_copies_of_key(m, name) or {}
+    if #copies > 0 and (keys.is_own_key(m, name) or documents.create_key(m, name)) then
+      keys.generate(m, name)
+      for _, copy in ipairs(copies) do
+        copy.module:provide(copy.name, m.env[name])
+        copy.module.declared.variables[copy.name] = nil
+      end
+    end
+  end
+end
+
+-- Returns true if a variable is a list of options, whose text is kept. Only its unknown parts become secrets.
+local function keep_options(m, name)
+  local template, reference = reader.template(m.declared.service, name), reader.UNKNOWN .. [[(\w+)]] .. reader.UNKNOWN
+  local rest = re.replace(template, "[^ ]*" .. reference, "")
+  if not re.has(template, "^-.* -") or keys.is_confidential(name, rest)
+    or re.has(rest:lower(), "(?:secret|token|key|pass)[^ =]*[= ][^-]") then
+    return false
+  end
+  m:provide(name, re.replace(template:gsub("%${secret:", "$%0"), reference, function(variable)
+    return "${secret:" .. keys.ask_for(m, variable) .. "}"
+  end))
+  return true
 end
 
 -- In a container, localhost is the service itself, unless the name is that of a server on the developer's machine.
@@ -333,11 +389,13 @@ local function take_variables(m, modules)
     local is_unknown, is_confidential = value:find(reader.UNKNOWN) ~= nil, keys.is_confidential(name, value)
     if m.kind ~= "image" and keys.is_own_key(m, name) or name == "APP_KEY" and m.framework == "Laravel" then
       m.own_keys:add(name)
-    elseif connect_external_database(m, modules, name, value)
+    elseif m.env[name] or connect_external_database(m, modules, name, value) or is_unknown and keep_options(m, name)
       or m.kind ~= "image" and value ~= "" and not is_for_own_server(modules, value) and documents.create_key(m, name) then
       m.provided:add(name)
     elseif is_unknown and is_confidential and (m.kind == "image" or is_for_own_server(modules, value)) then
       keys.demand(m, name)
+    elseif name == "REDIS_URL" and select(2, reader.template(m.declared.service, name)) and not m.needs:has("redis") then
+      m:add_step('Compose gives %s no value for %s: if the service needs Redis, set it under "env"', m.name, name)
     elseif is_unknown and (value:find("://") or SERVER_OF[name] and not m.needs:has(SERVER_OF[name])) then
       keys.demand(m, name)
     elseif is_unknown or value == "" then
@@ -366,8 +424,8 @@ local function take_variables(m, modules)
   end
   m.declared.service.environment = plain
   for _, entry in ipairs(data.list(m.declared.service, "env_file")) do
-    m:add_step('Compose gives %s the variables of %s: add those that production needs under "env"', m.name,
-      data.text(entry, "path") or data.text(entry) or "a file")
+    m:add_step('Compose gives %s the variables of %s: add those that production needs under "env", and store secrets with '
+      .. "flotilla secret set", m.name, data.text(entry, "path") or data.text(entry) or "a file")
   end
   m.declared.has_env_file, m.declared.service.env_file = m.declared.service.env_file ~= nil, nil
 end
@@ -450,7 +508,7 @@ local function adapt_keys(m)
   end
 end
 
--- A service's name leads only to instances that are ready, so a check that calls the service by that name cannot pass.
+-- A service's name resolves only to instances that are ready, so a check that calls the service by that name cannot pass.
 local function localize_health_checks(model)
   for name, service in data.entries(model.services) do
     local names = re.quote(name) .. "|" .. re.quote(data.text(service, "container_name") or name)
@@ -528,19 +586,29 @@ local function add_database_settings(project, model)
   end
 end
 
--- No text of .env is used, so the directories that it chooses for mounts would be left behind without a word.
-local function name_local_directories(top)
-  local source = top:read_all(BASE) .. top:read_all(PRODUCTION)
-  for name, value in data.entries(shell.read_variables(top:read(".env"))) do
-    if re.has(value, [[^[.~]?/[\w./-]*$]]) and re.has(source, [[(?:- |\[|source: |device: )["']?\$\{?]] .. name .. [[\b]]) then
-      top.project.notes:add(('%s in .env mounts %s, but the volume starts empty. To copy that data, add "seed" to its service.')
-        :format(name, value))
+-- No text of .env is used, so the directories that it chooses for mounts would be left behind without a warning.
+local function name_local_directories(top, modules, former_name)
+  local own = shell.read_variables(top:read(".env"))
+  for path in top.project.compose_file:gsub(" and ", "\n"):gmatch("[^\n]+") do
+    local model = reader.parse(top, path)
+    for name, service in data.entries(model, "services") do
+      local m = modules[name == former_name and top.project.id or name]
+      for _, mount in ipairs(m and data.list(service, "volumes") or {}) do
+        local source, target = re.match(data.text(mount), "^(.*):(/[^:]*[^:/])")
+        source, target = source or data.text(mount, "source") or "", target or data.text(mount, "target") or ""
+        local variable, rest = re.match(data.text(model, "volumes", source, "driver_opts", "device") or source,
+          [[^\$\{?(\w+)(?:[^}]*})?(.*)]])
+        local volume = re.match(table.concat(data.texts(m.declared.keys, "volumes"), "\n"), "^([^:]+):" .. re.quote(target) .. "(?::|$)")
+        if variable and re.has(own[variable], [[^[.~]?/[\w./-]*$]]) then
+          top.project.notes:add(('%s in .env mounts %s at %s, but %s does not get that data. To copy it, add "seed: {%s: %s}" to the '
+            .. "service."):format(variable, own[variable] .. rest, target, m.name, volume or "VOLUME", own[variable] .. rest))
+        end
+      end
     end
   end
 end
 
 local function take_services(project, model, published)
-  name_local_directories(project.modules[1])
   if project.declared_databases.db then
     add_database_settings(project, model)
   end
@@ -554,6 +622,7 @@ local function take_services(project, model, published)
     end
   end
   replace_passwords(project, modules)
+  project:each(replace_shared_keys, function(m) return m.declared and m.kind ~= "image" end)
   local declared = {}
   for _, m in ipairs(project.modules) do
     if m.declared then
@@ -574,6 +643,7 @@ local function take_services(project, model, published)
     end
   end
   translate(project, model, modules)
+  name_local_directories(project.modules[1], modules, former_name)
   for _, m in ipairs(declared) do
     project.steps:extend(m.declared.problem and {} or m.steps)
   end

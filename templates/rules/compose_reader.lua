@@ -15,6 +15,9 @@ reader.UNKNOWN = "\u{fffd}"
 -- Likewise for ${NAME:?}, without which Compose does not start.
 reader.REQUIRED = reader.UNKNOWN .. "\u{fffc}"
 
+-- The variables of each service in which the name of each unknown variable is kept between two marks.
+local templates = setmetatable({}, { __mode = "k" })
+
 local BOOLEANS = "^(?:init|read_only|privileged|stdin_open|tty|internal|external|disable|nocopy|create_host_path|required)$"
 
 local function map_of(fields, order)
@@ -175,6 +178,7 @@ local function normalize_definitions(model, root)
     model[kind] = model[kind] and to_named(model[kind]) or nil
     for name, definition in data.entries(model, kind) do
       data.put(definition, "name", data.text(definition, "name") or definition.external and name or model.name .. "_" .. name)
+      definition.driver = definition.driver ~= "local" and definition.driver or nil -- That is the default.
       definition.file = data.text(definition, "file") and absolute(root, definition.file)
     end
   end
@@ -206,6 +210,13 @@ function reader.parse(top, path)
   return top:parse(path, function(source) return re.replace(source, [[: +(!reset|!override)\b]], "%1:") end)
 end
 
+-- Returns the value of a service's variable, with the name of each unknown variable between two reader.UNKNOWN. The
+-- second result is true if the file only names the variable, which Compose then leaves unset unless the shell has it.
+function reader.template(service, name)
+  local value = data.text(templates[service], name)
+  return value == reader.UNKNOWN and value .. name .. value or value, value == reader.UNKNOWN
+end
+
 -- Returns the model of the files in `paths`, which override each other, and a table with the result of
 -- expose_ports for each service. Otherwise returns nil and the reason.
 function reader.read(top, paths)
@@ -219,15 +230,22 @@ function reader.read(top, paths)
   if unsupported or not data.keys(model, "services")[1] then
     return nil, unsupported or "it has no services that can be read"
   end
-  local own, published = shell.read_variables(top:read(".env")), {}
-  resolve(model, "", function(name, written)
+  local own, published = shell.read_variables(top:read(".env") .. top:read(text.dir(paths[1]) .. ".env")), {}
+  local function look_up(name, written)
     -- A default is meant for production, and these files for development. Any text of .env may be a secret, except a
-    -- port or a version.
-    local number = not keys.is_confidential(name) and re.match(own[name], [[^\d{2,5}$|^\d{1,3}(?:\.\d{1,3}){1,2}$]])
+    -- port, a version or the root path.
+    local number = not keys.is_confidential(name) and re.match(own[name], [[^/$|^\d{2,5}$|^\d{1,3}(?:\.\d{1,3}){1,2}$]])
     local value = top.example[name] or number
     local is_usable = value and not re.has((name .. "=" .. value):lower(), [[\$|debug|localhost|127\.0\.0\.1|=(?:dev|development|local)$]])
     return nil, is_usable and value or written:find("^[^:]*:?%?") and reader.REQUIRED or reader.UNKNOWN
-  end)
+  end
+  for _, service in data.entries(model, "services") do
+    templates[service] = resolve(to_variables(data.get(service, "environment")), "environment", function(name, written)
+      local _, value = look_up(name, written)
+      return nil, value:find(reader.UNKNOWN) and reader.UNKNOWN .. name .. reader.UNKNOWN or value
+    end)
+  end
+  resolve(model, "", look_up)
   model.version = nil
   data.put(model, "name", top.project.id)
   local root = absolute(top.project.root, text.dir(paths[1]))

@@ -113,8 +113,9 @@ function databases.use(m, program)
     local image = program .. ":" .. declared.version
     declared.is_used = true
     data.put(project.servers, name, { { "database", image }, { "aliases", Set.new(declared.host ~= name and declared.host or nil) } })
-    project.server_lines:add(("%s: the database %s, for the service %s of %s"):format(name, image, declared.host,
-      project.compose_file or "the documentation"))
+    local reason = project.compose_file and ("for the service %s of %s"):format(declared.host, project.compose_file)
+    project.server_lines:add(("%s: the database %s, %s"):format(name, image,
+      reason or "because the documentation runs the image with that database"))
   end
   m.needs:add(name)
 end

@@ -47,6 +47,7 @@ local function has_retired_base(m, name)
   local image = m.kind == "spring" and reader.read(m, name)
   return image and re.has(image.base, "(?:^|/)(?:java|openjdk|adoptopenjdk|jdk-?8|java-?8)(?:[:/]|$)")
     and not re.has(image.text, [[\b(?:mvnw?|gradlew?) |^RUN .*\b(?:install|apk add)\b|^VOLUME .*/(?:[^t]|t[^m])]])
+    and not re.has(re.replace(image.text, "^ENV +(?:PATH|JAVA_HOME)[= ].*", ""), [=[^ENV .*[= ]["']?/]=]) -- It may name data.
 end
 
 -- True for an image that exposes a port and has a command, whatever the rules of its language have found.
@@ -176,6 +177,9 @@ local function provide_binaries(m, instructions, context_dir)
       m.build:add(("%sGOOS=linux GOARCH=$FLOTILLA_ARCH %s -o %s %s"):format(m.cd, build, path, m.go.package))
       m.build:extend(before and after or {})
       m:why("The %s copies the binary %s, so that is built first.", m.dockerfile, source)
+      if before and #before + #after > 0 then
+        m:why("The build also runs the hooks of GoReleaser: %s.", table.concat(Set.new():extend(before):extend(after), "; "))
+      end
       m.steps:add(release_file and not before and ('%s builds %s with further commands, without which it may not work: add those of '
         .. 'its "hooks" to "prepare"'):format(m.dir .. release_file, source) or nil)
     elseif not has_build and not m:find(path) then

@@ -97,15 +97,16 @@ local function apply(stage, name, arguments)
   end
 end
 
--- Returns the only Dockerfile with a name of its own that copies the whole project and starts a server.
+-- Returns the only Dockerfile with a name of its own that copies the whole project, and whose command is not that of a task.
 function reader.find_variant(top)
   local found = {}
   for _, path in ipairs(top:list("{,docker/,deploy/,build/}{Dockerfile{,.*,-*},*.{D,d}ockerfile}")) do
     local is_other = re.has(path:lower(), "dev|test|e2e|ci$|base|doc[^k]|debug|arm|rpi|root|lambda|ignore|builder|demo|^dockerfile$|"
       .. "worker|celery|cron|job|migrat|lint|cli|tool")
     local image = not is_other and text.is_safe_word(path) and reader.read(top, path)
-    found[#found + 1] = image and image.entrypoint .. image.command ~= "" and re.has(image.text, [[^(?:COPY|ADD)(?: --[^ ]+)* \./? ]])
-      and path or nil
+    local command = image and text.trim(image.entrypoint .. " " .. image.command) or ""
+    found[#found + 1] = command ~= "" and not re.has(command, "(?:^| )(?:celery|worker|lint|test|pytest)(?: |$)")
+      and re.has(image.text, [[^(?:COPY|ADD)(?: --[^ ]+)* \./? ]]) and path or nil
   end
   return #found == 1 and found[1] or nil
 end

@@ -29,12 +29,12 @@ end
 local function find_recipe(source, name)
   local word = [[\b]] .. re.quote(name) .. [[\b]]
   return re.match(source, word .. "(?:[^A-Z]|[A-Z][a-z])*(" .. RECIPE .. ")")
-    or re.match(source, "^[ \t]*#[^=]*(" .. RECIPE .. [[).*\n(?:[ \t]*#[^=]*\n)*[-# \t]*]] .. word)
+    or re.match(source, "^[ \t]*#[^=]*(" .. RECIPE .. [[).*\n(?:[ \t]*#[^=]*\n){0,8}[-# \t]*]] .. word)
 end
 
 -- Without a command, an example may still show the length that a cipher needs. Most programs take 64 hexadecimal digits.
 local function guess_recipe(m, source, name)
-  local lines = re.match(source, [[^(?:[ \t]*#[^=]*\n)*.*\b]] .. re.quote(name) .. [[\b *[=:].*]])
+  local lines = re.match(source, [[^(?:[ \t]*#[^=]*\n){0,8}.*\b]] .. re.quote(name) .. [[\b *[=:].*]])
   local value = re.match(lines, name .. [=[ *[=:] *["']?([^"' ]*)]=]) or ""
   local is_short = #value == 32 or re.has((lines or ""):lower(), "32[ _-]?(?:char|bytes?[ _-]long)")
     and not re.has(lines:lower(), "least|min|64")
@@ -104,8 +104,8 @@ function documents.name_hashes(m)
 end
 
 function documents.apply(m)
-  local source = read(m)
-  for _, name in ipairs(not m.process and list_required(m:read_all(m.top .. "{README,Readme,readme}.md")) or {}) do
+  local source, readme = read(m), m:read_all(m.top .. "{README,Readme,readme}.md"):gsub("\u{a0}", " ")
+  for _, name in ipairs(not m.process and list_required(readme) or {}) do
     local is_read = m.named:has(name) or is_own(m, name) or m.source:find(name, 1, true)
     m.required:add(is_read and not keys.is_foreign(name) and not re.has(m.defaults[name], ".") and name or nil)
   end

@@ -177,7 +177,7 @@ function examples.read(m)
   return put_complete_example_first(found)
 end
 
--- Returns the server to which the variables of an example lead, and their values for a database by name.
+-- Returns the database server that the variables of an example name, and their values for the server that replaces it.
 local function find_server(example, name)
   local server = example.servers[name]
   local program, address = re.match(data.flatten(example.variables), [[=(postgres|mysql|mariadb)[\w+]*://.*@([\w.-]+)]])

@@ -9,12 +9,21 @@ local toml = require("toml")
 local files = {}
 
 local SOURCES_MAX = 64 * 1024 * 1024
--- The time of a search grows with the square of a line's length. A longer line is minified or generated code.
+-- The time of a search grows with the square of a line's length. A longer line is minified, generated or embedded data.
 local SOURCE_LINE_MAX = 2048
-local CODE = [[\.(?:[cm]?[jt]sx?|go|py|php)$]]
+local CODE = [[\.(?:[cm]?[jt]sx?|go|py|php|md)$]]
 
 function files.warn(m, path, cause)
   host.warn(m.dir .. path, cause)
+end
+
+local listings = {}
+
+-- Many rules search the same directories, and no rule changes them.
+local function list_once(dir, glob)
+  local key = dir .. "\0" .. glob
+  listings[key] = listings[key] or host.list(dir, glob)
+  return listings[key]
 end
 
 -- Returns the paths that match. A path with a brace is left out, because rules use paths in further globs.
@@ -22,7 +31,7 @@ end
 function files.list(m, glob)
   local paths, dirs = {}, glob:find("^%*%*/") and m.shared_dirs or {}
   for at = 0, #dirs do
-    for _, path in ipairs(host.list(m.dir, (dirs[at] or "") .. glob)) do
+    for _, path in ipairs(list_once(m.dir, (dirs[at] or "") .. glob)) do
       paths[#paths + 1] = not path:find("{", 1, true) and path or nil
     end
   end

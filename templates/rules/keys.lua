@@ -90,11 +90,15 @@ function keys.generate(m, name)
   end
 end
 
--- The user stores the value.
-function keys.demand(m, name)
+-- Returns the name of the secret in which the user stores the value.
+function keys.ask_for(m, name)
   local secret = m.project.id .. "/" .. text.name(name)
-  m:provide(name, "secret:" .. secret)
   m:add_step("Set the required variable %s: flotilla secret set %s", name, secret)
+  return secret
+end
+
+function keys.demand(m, name)
+  m:provide(name, "secret:" .. keys.ask_for(m, name))
 end
 
 -- A variable overrides any property of Spring, so a key with a literal value is replaced too.

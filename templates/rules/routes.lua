@@ -15,17 +15,13 @@ local API_VARIABLE = "(?:VITE|REACT_APP|VUE_APP|NEXT_PUBLIC|PUBLIC)_[A-Z_]*(?:AP
 local LOCAL_ADDRESS = [[[ =|?]+["'`]?http://(?:localhost|127\.0\.0\.1):\d+]]
 
 -- Returns a number that is lower for a more likely entry point, and the reason.
-local function rank(m)
+local function rank_name(m)
   local is_project = m.name == m.project.id
-  if m.entry_rank then
-    return m.entry_rank, m.entry_reason
-  elseif not is_project and re.has(m.name, "(?:^|-)(?:samples?|examples?|dev)(?:-|$)") then
-    return 9.5, "it is the only server"
-  elseif not is_project and m.is_front_end and re.has(m.name, "^(?:docs?|documentation|storybook)$") then
+  if not is_project and m.is_front_end and re.has(m.name, "^(?:docs?|documentation|storybook)$") then
     return 9.5, "it is the only site"
   elseif not is_project
     and re.has(m.name, "(?:^|-)(?:admin|cms|backoffice|internal|debug|metrics|monitor(?:ing)?|prometheus|grafana|db|sql|kafka)(?:-|$)") then
-    return 9, "it is the only server"
+    return 9, "no other service is more likely to be meant for visitors"
   elseif re.has(m.name, "(?:^|-)(?:gateway|proxy|nginx)$") then
     return 1, "its name is that of a gateway"
   elseif re.has(m.name, "(?:^|-)(?:front-?end|web|webapp|www|ui|client|site)$") then
@@ -40,6 +36,19 @@ local function rank(m)
     return 6, "it has the name of the project"
   end
   return 7, "it is the only HTTP server for visitors"
+end
+
+-- A sample comes last, and a server for development comes before only the internal ones. Among them, the name decides.
+local function rank(m)
+  if m.entry_rank then
+    return m.entry_rank, m.entry_reason
+  end
+  local number, reason = rank_name(m)
+  local word = m.name ~= m.project.id and re.match(m.name, "(?:^|-)(samples?|examples?|dev)(?:-|$)")
+  if word then
+    return (word == "dev" and number < 9 and 8.5 or 9.5) + number / 100, "no other service is more likely to be meant for visitors"
+  end
+  return number, reason
 end
 
 -- Returns the services that are equally likely to be the entry point.

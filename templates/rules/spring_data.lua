@@ -13,6 +13,8 @@ local ABSOLUTE_PATH = [[^([\w.-]+)=(?:\$\{[\w.]*:)?(file:/{0,2})?([A-Za-z]:[/\]|
   .. [[([\w./\-]*)}?$]]
 local CREATES = [[^[ \t]*(?:CREATE TABLE|create table)]]
 
+local URL_PATH = "(?:context|servlet|ur[li])[.-]?path|(?:^|[.-])ur[li]|success|redirect|login[.-]?path"
+
 -- Returns the variable that overrides a property.
 local function variable_of(property)
   return (property:upper():gsub("%-", ""):gsub("%.", "_"))
@@ -126,7 +128,7 @@ function spring_data.move_directories(m)
     local is_directory = not seen[property] and not re.has(path, [[\.\w{1,4}$|/s?bin/|/\.\./]])
       and (root:find(":") or scheme ~= "" or re.has(property:lower(), "(?:path|dir|directory|folder|locations?|home|root|profile)$"))
       and not re.has(property, [[^logging\.file\.|^management\.|^spring\.(?:data|mvc|webflux)\.]])
-      and (root:find(":") or scheme ~= "" or not re.has(property:lower(), "(?:context|servlet)[.-]?path|ur[li]|success|redirect|login"))
+      and (root:find(":") or scheme ~= "" or not re.has(property:lower(), URL_PATH))
     local is_scratch = re.has(property:lower(), [[(?:^|[.-])(?:log(?:s|ging|back|file)?|te?mp)(?:dir|path)?(?:[.-]|$)|]]
       .. [[^server\.(?:tomcat|undertow|jetty)\.]])
     seen[property] = true
@@ -135,6 +137,7 @@ function spring_data.move_directories(m)
       m.data_paths:add(not is_scratch and not root:find(":") and not is_overridden and path:gsub("/$", "") or nil)
     elseif is_directory and is_scratch then
       m.spring.flags:add(("-D%s=$STATE_DIRECTORY/"):format(property))
+      m:why("%s names a directory for logs or temporary files, which are deleted with the instance.", property)
     elseif is_directory and m.kind == "spring" then
       m.data_dir = m.data_dir or "data"
       m.spring.dirs:add(m.data_dir .. path)

@@ -14,6 +14,10 @@ def documented(readme: str, **files: str) -> Project:
     return Project({"Dockerfile": DOCKERFILE, "README.md": readme, **files})
 
 
+def composed(services: str, **files: str) -> Project:
+    return documented("", **{"compose.yaml": "services:\n" + services, **files})
+
+
 def env(project: Project) -> Any:
     return project.services["shop"].get("env", {})
 
@@ -29,6 +33,7 @@ def the_database_of_every_example_is_added() -> None:
     equal([env(project)[name] for name in ("LINK", "STORE", "FILES")], [f"postgres://{POSTGRES_LOGIN}", "pg", "/files"])
     check("database: postgres:16" in project.text, project.text)
     equal(env(documented("docker run -e LINK=postgres://a:b@localhost/c o/shop\n"))["LINK"], f"postgres://{POSTGRES_LOGIN}")
+    project.reports("because the documentation runs the image with that database")
     equal(set(documented("docker run -v data:/data o/shop\n" + block).services), {"shop"})
 
 
@@ -124,6 +129,7 @@ def the_make_targets_of_a_release_tool_are_run() -> None:
     project = Project({**GO, "Dockerfile": 'FROM scratch\nCOPY shop /shop\nCMD ["/shop"]\n', ".goreleaser.yml":
                        "before:\n  hooks:\n    - make pages\nbuilds:\n  - hooks:\n      post: make pack OUT={{ .Path }}\n"})
     check(-1 < project.text.find("make pages") < project.text.find("go build") < project.text.find("make pack OUT=shop"), project.text)
+    project.reports("make pages; make pack OUT=shop")
 
 
 def the_only_dockerfile_of_a_workspace_is_used() -> None:
@@ -135,7 +141,7 @@ def the_only_dockerfile_of_a_workspace_is_used() -> None:
 
 def a_directory_that_the_local_env_file_mounts_is_named() -> None:
     project = documented("", **{".env": "STORE=./kept\n", "compose.yaml": "services: {shop: {build: ., volumes: ['${STORE:-./data}:/data']}}"})
-    project.reports("STORE in .env mounts ./kept")
+    project.reports("STORE in .env mounts ./kept at /data, but shop ", "seed: {shop-data: ./kept}")
     check("may need" not in project.report, project.report)
 
 
@@ -167,6 +173,99 @@ def a_default_that_listens_on_loopback_is_named() -> None:
     documented("", **GO, **{"a.go": 'package main\nvar listenOn = "127.0.0.1:8000"\n'}).reports('with ":8000"')
 
 
+def a_published_image_gets_the_key_that_it_shares() -> None:
+    for value in "published", "'${KEY}'":
+        project = composed(f"  shop: {{build: ., ports: [8000], environment: {{JWT_SECRET: {value}}}}}\n"
+                           f"  rest: {{image: o/rest, environment: {{REST_KEY: {value}, OTHER_KEY: '${{OTHER}}'}}}}\n")
+        equal(project.services["rest"]["env"], {"REST_KEY": env(project)["JWT_SECRET"], "OTHER_KEY": "secret:shop/other-key"})
+    project = composed("  shop: {build: ., ports: [8000], environment: {JWT_SECRET: changeme, STORE_KEY: changeme}}\n"
+                       "  rest: {image: o/rest, environment: {REST_KEY: changeme}}\n")
+    equal(project.services["rest"]["env"], {"REST_KEY": "changeme"})
+    project.reports("has REST_KEY of rest")
+
+
+def only_the_unknown_parts_of_options_are_secrets() -> None:
+    project = composed("  shop: {build: ., environment: {OPTIONS: '--url=http://a --password=${PW}', MORE: '--password=published --a=${A}'}}")
+    equal(env(project)["OPTIONS"], "--url=http://a --password=${secret:shop/pw}")
+    project.reports("flotilla secret set shop/pw")
+    check("published" not in project.text, project.text)
+
+
+def the_env_file_beside_a_compose_file_gives_a_port() -> None:
+    project = documented("", **{"docker/.env": "WEB=8123\n", "docker/compose.yaml":
+                                "services: {shop: {build: .., ports: ['80:${WEB}']}, rest: {image: o/rest}}"})
+    check("port: 8123" in project.text, project.text)
+
+
+def a_variable_that_compose_may_leave_empty_is_not_required() -> None:
+    project = composed("  shop: {build: ., environment: [REDIS_URL, 'BOTH=${A}${B}']}")
+    equal(env(project), {})
+    project.reports("if the service needs Redis")
+
+
+def a_remote_database_is_not_replaced() -> None:
+    project = composed("  shop: {build: ., environment: ['LINK=postgres://a:b@sql.corp.test/c']}")
+    equal(env(project), {"LINK": "secret:shop/link"})
+
+
+def the_report_has_no_needless_lines() -> None:
+    project = composed("  shop: {build: ., env_file: .env, volumes: ['a:/a']}\nvolumes: {a: {driver: local}}", **{".env": "A=b\n"})
+    check("driver" not in project.report and project.report.count(".env") == 1, project.report)
+
+
+def an_argument_that_may_turn_off_a_login_is_not_copied() -> None:
+    project = documented("docker run -p 80:8000 o/shop --no-login\n", Dockerfile='FROM debian\nENTRYPOINT ["/shop"]\n')
+    check("--no-login" not in project.text and "--no-login" in project.report, project.text)
+
+
+def an_old_java_image_with_more_than_the_jar_is_used() -> None:
+    for line in "VOLUME /data", "RUN apt-get install ffmpeg", "ENV STORE=/data":
+        project = Project({**spring("", "<artifactId>spring-boot-starter-web</artifactId>"),
+                           "Dockerfile": f'FROM openjdk:17\n{line}\nCOPY target/a.jar /\nCMD ["java", "-jar", "/a.jar"]\n'})
+        check("build" in project.services["shop"], line)
+
+
+def an_image_keeps_a_directory_whose_name_begins_with_log() -> None:
+    project = Project({**spring("shop.logo-dir=/var/logos", "<artifactId>spring-boot-starter-web</artifactId>"), "Dockerfile": DOCKERFILE})
+    equal(project.services["shop"].get("volumes"), ["shop-data:/var/logos"])
+
+
+def the_dockerfile_of_a_task_is_not_used() -> None:
+    for name, command in ("Dockerfile.celery", "run"), ("Dockerfile.queue", "celery worker"):
+        project = Project({**GO, "Dockerfile": "FROM golang\nRUN true\n", name: f"FROM debian\nCOPY . .\nCMD {command}\n"})
+        check(name not in project.text, project.text)
+
+
+def a_hook_that_publishes_is_not_run() -> None:
+    project = Project({**GO, "Dockerfile": 'FROM scratch\nCOPY shop /shop\nCMD ["/shop"]\n',
+                       ".goreleaser.yml": "builds:\n  - hooks:\n      post: make publish\n"})
+    check("make publish" not in project.text and '"hooks"' in project.report, project.text)
+
+
+def a_command_creates_only_the_key_beside_it() -> None:
+    project = documented("Get MAPS_KEY from the provider. Create VAULT_KEY with `openssl rand -hex 32`.\n",
+                         **{".env.example": "MAPS_KEY=\nVAULT_KEY=\n"})
+    equal(set(env(project)), {"VAULT_KEY"})
+
+
+def a_key_that_is_used_as_bytes_has_32_characters() -> None:
+    Project({"package.json": '{"scripts": {"start": "node a.js"}, "dependencies": {"express": "5"}}', ".env.example": "ENCRYPTION_KEY=\n",
+             "a.js": "cipher(Buffer.from(process.env.ENCRYPTION_KEY))\n"}).reports("ENCRYPTION_KEY: openssl rand -hex 16 |")
+
+
+def a_required_address_may_be_that_of_another_server() -> None:
+    for space in " ", "\u00a0":
+        table = "| Name | Required |\n|---|---|\n| BASE_URL | yes |\n".replace(" ", space)
+        project = documented(table, **GO, **{"a.go": 'package main\nvar rates = os.Getenv("BASE_URL")\n'})
+        equal(env(project).get("BASE_URL"), "secret:shop/base-url")
+
+
+def an_internal_server_is_the_last_to_get_the_route() -> None:
+    for public, private in ("demo", "admin"), ("dev", "admin"), ("dev-gateway", "dev-admin"), ("sample-web", "sample-admin"):
+        services = Project({f"{folder}/{name}": text for folder in (public, private) for name, text in GO.items()}).services
+        equal([name for name, service in services.items() if service.get("route")], [public])
+
+
 if __name__ == "__main__":
     with HOME:
         sys.exit(run_cases([
@@ -191,4 +290,19 @@ if __name__ == "__main__":
             a_password_that_must_be_a_hash_is_named,
             an_image_may_have_the_project_as_its_owner,
             a_default_that_listens_on_loopback_is_named,
+            a_published_image_gets_the_key_that_it_shares,
+            only_the_unknown_parts_of_options_are_secrets,
+            the_env_file_beside_a_compose_file_gives_a_port,
+            a_variable_that_compose_may_leave_empty_is_not_required,
+            a_remote_database_is_not_replaced,
+            the_report_has_no_needless_lines,
+            an_argument_that_may_turn_off_a_login_is_not_copied,
+            an_old_java_image_with_more_than_the_jar_is_used,
+            the_dockerfile_of_a_task_is_not_used,
+            a_hook_that_publishes_is_not_run,
+            an_image_keeps_a_directory_whose_name_begins_with_log,
+            a_command_creates_only_the_key_beside_it,
+            a_key_that_is_used_as_bytes_has_32_characters,
+            a_required_address_may_be_that_of_another_server,
+            an_internal_server_is_the_last_to_get_the_route,
             a_copied_binary_with_cgo_is_static]))

@@ -289,6 +289,30 @@ def shared_modules_have_keys_settings_and_tables() -> None:
     check("SPRING_PROFILES_ACTIVE: prd" in (directory / "flotilla.yaml").read_text(), output)
 
 
+def a_word_within_the_name_of_a_directory_does_not_count() -> None:
+    directory, output = init({**SPRING, SETTINGS: "shop.security.dir=/var/keys\nshop.log-dir=/var/logs\n"})
+    check("-Dshop.security.dir=$PWD/data/" in (directory / "flotilla.yaml").read_text(), output)
+    check("shop.log-dir names a directory for logs" in output, output)
+
+
+def a_second_data_source_is_left_alone() -> None:
+    _, output = init({**SPRING, "pom.xml": pom("spring-boot-starter-web", "postgresql", "mysql-connector-j"), SETTINGS:
+                      "erp.datasource.url=jdbc:mysql://erp.corp.test/erp\nspring.datasource.url=jdbc:postgresql://localhost/shop\n"})
+    check("add postgres" in output and "mysql" not in output, output)
+
+
+def only_whole_names_of_profiles_are_replaced() -> None:
+    for active, expected in ("local,dev", "prod"), ("dev-mysql", None):
+        service = service_file({**SPRING, SETTINGS: f"spring.profiles.active={active}", "src/main/resources/application-prod.properties": "a=b"})
+        check(service.get("env", {}).get("SPRING_PROFILES_ACTIVE") == expected, service)
+
+
+def uploads_among_the_pages_of_a_war_file_are_named() -> None:
+    _, output = init({"pom.xml": pom(more="<packaging>war</packaging>"), "src/main/webapp/index.jsp": "a",
+                      "src/main/java/Upload.java": 'part.write(context.getRealPath("/upload"));'})
+    check("stores uploads among its pages" in output, output)
+
+
 def a_war_file_gets_tomcat() -> None:
     files = {"blog/pom.xml": pom(more="<packaging>war</packaging>"), "blog/src/main/webapp/index.jsp": "a",
              "blog/src/main/java/Upload.java": "new FileOutputStream(path);"}
@@ -315,7 +339,8 @@ CASES = [a_service_has_the_dependencies_of_its_shared_modules, a_nacos_client_ne
          a_build_that_init_cannot_start_is_named, what_the_build_requires_is_named, an_old_jdk_runs_what_it_has_built,
          own_properties_lead_to_the_servers, directories_of_the_author_are_replaced, shared_modules_have_keys_settings_and_tables,
          a_war_file_gets_tomcat, quarkus_keeps_its_embedded_database, the_manual_of_a_server_is_not_deployed,
-         links_and_cookies_suit_the_public_site]
+         links_and_cookies_suit_the_public_site, a_word_within_the_name_of_a_directory_does_not_count, a_second_data_source_is_left_alone,
+         only_whole_names_of_profiles_are_replaced, uploads_among_the_pages_of_a_war_file_are_named]
 
 if __name__ == "__main__":
     with tempfile.TemporaryDirectory() as HOME:
