@@ -267,10 +267,11 @@ def other_systems_are_recognized_and_a_long_list_is_summed_up() -> None:
     headers = {"h2": "H:2,block:2", "duck": "12345678DUCK", "bolt": "1234567812345678\\355\\332\\014\\355", "lmdb": "1234567812345678\\336\\300\\357\\276", "plain": "text"}
     script = "".join(f"printf '{header}' > {name}; truncate -s 8192 {name}; " for name, header in headers.items())
     script += "mkdir level pg cub docs; echo 1 > cub/1A.cub; echo MANIFEST-01 > level/CURRENT; echo 1 > pg/postmaster.opts; echo 1.0 > docs/CURRENT; "
+    script += "mkdir -p derby/seg0 hsql; echo 1 | tee derby/service.properties > docs/service.properties; echo '#HSQL Database Engine 2' > hsql/a.properties; "
     deploy("kinds", {**WORKER, "run": f"cd /tmp; {script} exec sleep 999"})
-    wait_for_databases("kinds", *(f"/tmp/{name}" for name in ("h2", "duck", "bolt", "lmdb", "level", "pg", "cub")))
+    wait_for_databases("kinds", *(f"/tmp/{name}" for name in ("h2", "duck", "bolt", "lmdb", "level", "pg", "cub", "derby", "hsql")))
     count = limits.value("VOLUME_STRAY_PATHS_MAX") // 100 + 3
-    inside("kinds", f"cd /tmp; mkdir many; for i in $(seq {count}); do cp h2 many/$(printf %090d $i); done; rm -r h2 duck bolt lmdb level pg cub")
+    inside("kinds", f"cd /tmp; mkdir many; for i in $(seq {count}); do cp h2 many/$(printf %090d $i); done; rm -r h2 duck bolt lmdb level pg cub derby hsql")
     site.fleet.wait_instance("kinds", "the list is full", lambda one: re.fullmatch(r"/tmp/many/0+\d?\*", one["databases_outside_volumes"][-1]))
     deploy("kinds", {**WORKER, "run": "exec sleep 999", "disposable": ["/tmp/many"]})
 

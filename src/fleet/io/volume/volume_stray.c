@@ -67,17 +67,33 @@ static bool has_database_header(const struct file_tree_entry *entry)
     return found;
 }
 
-/* Recognizes the directories of PostgreSQL, MySQL, MongoDB, CubDB, and LevelDB or RocksDB. */
+static bool begins_with(const struct file_tree_entry *entry, const char *text)
+{
+    char header[HEADER_BYTES];
+    return read_header(entry, header) &&
+           bytes_has_prefix(bytes_of(header, sizeof(header)), bytes_of_str(text));
+}
+
+/* Derby writes the first file when it creates a database, and the second when it opens one. */
+static bool marks_derby_directory(const struct file_tree_entry *entry)
+{
+    struct stat status;
+    return (strcmp(entry->name, "service.properties") == 0 || strcmp(entry->name, "db.lck") == 0) &&
+           fstatat(entry->parent, "seg0", &status, AT_SYMLINK_NOFOLLOW) == 0;
+}
+
+/* Recognizes the directories of PostgreSQL, MySQL, MongoDB, CubDB, LevelDB or RocksDB, Derby and
+ * HSQLDB. */
 static bool marks_database_directory(const struct file_tree_entry *entry)
 {
     const char *name = entry->name;
     const size_t digits = strspn(name, "0123456789ABCDEF");
-    char header[HEADER_BYTES];
     return strcmp(name, "postmaster.opts") == 0 || strcmp(name, "ibdata1") == 0 ||
            strcmp(name, "WiredTiger.wt") == 0 ||
            (digits > 0 && strcmp(name + digits, ".cub") == 0) ||
-           (strcmp(name, "CURRENT") == 0 && read_header(entry, header) &&
-            bytes_has_prefix(bytes_of(header, sizeof(header)), BYTES_LITERAL("MANIFEST-")));
+           (strcmp(name, "CURRENT") == 0 && begins_with(entry, "MANIFEST-")) ||
+           marks_derby_directory(entry) ||
+           (fnmatch("*.properties", name, 0) == 0 && begins_with(entry, "#HSQL Database Engine"));
 }
 
 /* A write sets both times to one value. A release's file gets its time of modification after it was
