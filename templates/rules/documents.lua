@@ -93,6 +93,19 @@ function documents.list_addresses(m)
   return found
 end
 
+-- Finds the variables for which a table has the cell "memory". Returns those "defaults", and the "alternatives" in files that
+-- their rows name.
+function documents.list_volatile_defaults(m)
+  local found = { defaults = {}, alternatives = {} }
+  for row in re.each(read(m), [[^\|(?:.*\|)?[ `"']*memory[ `"']*\|.*]]) do
+    local name = re.match(row, NAME)
+    if name and m.source:find(name, 1, true) then
+      found.defaults[name], found.alternatives[name] = "memory", re.match(row, [=[[(/,`"'] ?(sqlite|file|fs|disk)[)/,`"']]=])
+    end
+  end
+  return found
+end
+
 -- A plain password does not work where the documentation has a hash.
 function documents.name_hashes(m)
   for name, before in re.each(read(m), [[\b]] .. NAME .. [=[ *[=:] *["']?(\w+:)?\$+2[aby]\$+\d\d\$]=]) do

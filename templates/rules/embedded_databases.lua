@@ -1,5 +1,6 @@
 -- Moves a database that is in memory by default, or in a file beside the code, to the directory of a volume.
 local data = require("data")
+local documents = require("documents")
 local java = require("java")
 local keys = require("keys")
 local re = require("re")
@@ -63,7 +64,10 @@ local function move_spring_database(m)
     m.data_paths:add(not m.env.SPRING_DATASOURCE_URL and own_dir or nil)
     return
   elseif not is_sqlite and not (m.has_embedded_database and re.has(m.libraries, [[\bh2\b]]) and not re.has(m.libraries, "r2dbc")) then
-    if m.has_embedded_database then
+    local file = m.has_embedded_database and m:find("**/*.{properties,yaml,yml}", "^[^#]*jdbc:(?:derby:[^m/]|derby:/[^/]|hsqldb:file:)")
+    if file then
+      m:add_step("%s names a database in files: check that its path leads into a volume of %s", text.normalize_path(m.dir .. file), m.name)
+    elseif m.has_embedded_database then
       m:add_step("By default, %s keeps its database in memory, and loses all records with each release or restart: add a driver "
         .. "for PostgreSQL to its build, and run flotilla add postgres", m.name)
     end
@@ -122,10 +126,17 @@ local function name_volatile_store(m)
   for name, value in pairs(m.image and m.image.env or {}) do
     settings[#settings + 1] = not m.env[name] and name .. "=" .. value or nil
   end
+  local documented = documents.list_volatile_defaults(m)
+  for _, defaults in ipairs({ m.defaults, documented.defaults }) do
+    for name, value in pairs(defaults) do
+      settings[#settings + 1] = not m.env[name] and not (m.image and m.image.env[name]) and name .. "=" .. value or nil
+    end
+  end
   table.sort(settings)
   for name, store in re.each(table.concat(settings, "\n"), VOLATILE_STORE) do
     local is_for_records = not re.has(name, "^(?:CACHE|SESSIONS?|RATELIMIT|LIMITER|LOCK)_")
-    local durable = re.match(table.concat(m:list("**/*.{js,ts,py,go}"), "\n"), [[(?:stor|driver|adapter|backend)\w*/(sqlite|file)\.\w+$]])
+    local durable = documented.alternatives[name]
+      or re.match(table.concat(m:list("**/*.{js,ts,py,go}"), "\n"), [[(?:stor|driver|adapter|backend)\w*/(sqlite|file)\.\w+$]])
     if is_for_records and durable then
       data.put(m.env, name, durable)
       m.provided:add(name)

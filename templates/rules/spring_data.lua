@@ -116,7 +116,7 @@ end
 -- A directory of the author's computer is not writable for a process, and is lost with the container of an image.
 function spring_data.move_directories(m)
   local seen = {}
-  if (m.settings .. m.source):find("${user.home}", 1, true) then
+  if (m.source .. m:read_all("**/*.{properties,yaml,yml}")):find("${user.home}", 1, true) then
     m.source = m.source .. '\n"user.home"\n' -- The rules for storage look for this form.
   end
   -- Tomcat's real paths are in a temporary directory, unless the working directory has "public".

@@ -82,7 +82,8 @@ end
 function working_copy.use_for_process(m, volume, dirs)
   dirs = dirs:map(function(dir) return text.is_safe_word(dir) and not dir:find("^%.%./") and dir or nil end)
   local make = #dirs > 0 and "mkdir -p " .. table.concat(dirs, " ") .. " && " or ""
-  local home = re.has(m.source, working_copy.USES_HOME) and "export HOME=$PWD && " or ""
+  -- Java's libraries use the home directory without a trace in the project's code.
+  local home = (m.java or re.has(m.source, working_copy.USES_HOME)) and "export HOME=$PWD && " or ""
   local start = ("sh %skeep.sh . flotilla-data/app && cd flotilla-data/app && %s%s"):format(
     m.kind == "spring" and "" or m.below .. ".flotilla/", make, home)
   if m.setup and (m.needs_volume or m.uses_sqlite) then

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Which texts flotilla init and add take for keys, directories and logins. init_keys_test.py PROGRAM [CASE...]."""
+"""Which texts flotilla init and add take for keys, places of data and logins. init_keys_test.py PROGRAM [CASE...]."""
 
 import sys
 
@@ -58,8 +58,25 @@ def a_service_with_its_own_jdbc_url_needs_no_other_driver() -> None:
     check("must include" not in project.run("add", "mariadb"), project.text)
 
 
+def a_store_that_is_in_memory_by_default_is_replaced_or_named() -> None:
+    table = "| Meaning | Default | Variable |\n|---|---|---|\n| the store (memory/%s) | `memory` | `STORAGE_DRIVER` |\n"
+    files = {**EXPRESS, "app.js": "option('STORAGE_DRIVER');\n"}
+    service = Project({**files, "README.md": table % "redis/fs"}).services["shop"]
+    check(service["env"]["STORAGE_DRIVER"] == "fs" and service["volumes"], service)
+    Project({**files, "README.md": table % "redis"}).reports("With STORAGE_DRIVER=memory, shop loses all records")
+    Project({**EXPRESS, "app.js": "open(process.env.DB_TYPE || 'memory');\n"}).reports("With DB_TYPE=memory")
+
+
+def the_files_of_derby_in_the_home_directory_are_on_a_volume() -> None:
+    project = Project({**spring("", "<groupId>org.apache.derby</groupId><artifactId>derby</artifactId>"),
+                       "src/main/resources/shop/own.properties": "url=jdbc:derby:${user.home}/derby\n",
+                       "src/main/java/Files.java": "Files.write(path, bytes);"})
+    check("HOME=$PWD" in project.services["shop"]["run"] and "in memory" not in project.report, project.text + project.report)
+
+
 if __name__ == "__main__":
     with HOME:
         sys.exit(run_cases([a_mask_and_an_operand_are_no_keys, the_name_of_a_session_entry_is_no_key, a_published_key_of_a_cipher_is_required,
                             a_switch_of_an_earlier_stage_is_no_secret, an_imported_module_is_no_data_directory,
-                            the_parts_of_a_concatenation_are_neither_keys_nor_statements, a_service_with_its_own_jdbc_url_needs_no_other_driver]))
+                            the_parts_of_a_concatenation_are_neither_keys_nor_statements, a_service_with_its_own_jdbc_url_needs_no_other_driver,
+                            a_store_that_is_in_memory_by_default_is_replaced_or_named, the_files_of_derby_in_the_home_directory_are_on_a_volume]))
