@@ -13,8 +13,8 @@ local NAME = [[\w*(?:[sS]ecret|SECRET|[kK]ey|KEY|SALT|_salt)\w*]]
 -- An assignment, a field, or the arguments of a call such as define("NAME", ...). The name may have a type.
 local ASSIGNS = [=[(?:["']?]? *(?:: *[&\w]+ *|string |\[]byte )?(?::=|=>|=|:)|["'],) *]=]
 local UNQUOTED = [=[^[ \t]*(?:[\w.]*|(?:jwt|session|cookie|app)-)]=] .. NAME .. [=[ *[=:] *([\w!@+/][!-~]{2,})(?: +#.*| *)$]=]
--- Templates, parts of expressions, masks, names of headers, settings and terms, algorithms, constants and paths.
-local NO_KEY = [[\$\{| \$[a-z]|^(?:X|Content)-[A-Z]|^(?:[$%{<]|\.\$| *[.+] |\[\**(?:REDACTED|redacted))|]]
+-- Templates, parts of expressions, patterns, masks, names of headers, settings and terms, algorithms, constants and paths.
+local NO_KEY = [[\$\{|\{\$|^["'] *[.+]|^/\^| \$[a-z]|^(?:X|Content)-[A-Z]|^(?:[$%{<]|\.\$| *[.+] |\[\**(?:REDACTED|redacted))|]]
   .. [[^(?:\*+|[.+].*[.+]|[a-z]+\.(?:secret|key)|[a-z]+:[a-z]+Key|[HR]S\d+|true|false|null|[\w-]*/.*\.\w+)$]]
 -- The calls that take a key, by the variable that the key gets.
 local CALLS = {

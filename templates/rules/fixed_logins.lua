@@ -61,7 +61,8 @@ local function find_addresses(m, server)
   for _, place in ipairs(places.find(m, "(" .. places.literal(start .. [=[[^"'`]]=]) .. [[|\b]] .. server.schemes .. [[://[^ "'`]+$)]])) do
     local is_default = server.is_connected and (re.has(place.nearby, places.READS_VARIABLE) or not place.is_code or place.extension ~= "js")
     local is_template = re.has(place.code, [[%[sdv]|\{]]) and (server.is_connected or not place.expression or place.extension == "go")
-    found[#found + 1] = not is_default and not is_template and place or nil
+    local is_in_message = re.has(place.line, [["\w+ \w+ [^"]*]] .. re.quote(place.code) .. [[[^"]*"]]) and place.code:find("^'")
+    found[#found + 1] = not is_default and not is_template and not is_in_message and place or nil
   end
   return found
 end

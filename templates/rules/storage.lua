@@ -150,6 +150,17 @@ local function add_sqlite_directories(m)
   end
 end
 
+-- An image creates an empty directory for uploads even if its Compose file has no volume for it.
+local function add_created_upload_directories(m)
+  local last_stage = m.image.text:match(".*%f[^\n\0]FROM .-\n(.*)") or ""
+  for arguments in re.each(last_stage, [[\bmkdir ([^&;|]*)]]) do
+    for path in re.each(arguments .. " ", [[(?:^| )((?:[\w./-]*/)?(?:uploads?|attachments|media))/? ]]) do
+      local dir = path:find("^/") and path or m.image.workdir and m.image.workdir .. "/" .. text.normalize_path(path)
+      m.data_paths:add(dir and not re.has(dir, "^(?:/var)?/tmp/") and not has_files_of_image(m, dir) and dir or nil)
+    end
+  end
+end
+
 -- Adds the data directories that the code suggests. Returns true if some volume could hold the service's database.
 local function add_guessed_image_paths(m, has_sqlite)
   local root, has_place = m.image.workdir or m.image.source_dir, #m.volumes + #m.image.volumes + #m.data_paths > 0
@@ -244,6 +255,7 @@ local function add_image_volumes(m)
     m.data_paths:add("/data")
     has_place = true
   end
+  add_created_upload_directories(m)
   for _, path in ipairs(paths:extend(m.image.volumes):extend(m.data_paths)) do
     if not re.has(path, [[^/[\w./-]+$]]) then
       m:add_step('The VOLUME "%s" of %s is not a known path: add it under "volumes"', path, m.name)

@@ -74,9 +74,27 @@ def the_files_of_derby_in_the_home_directory_are_on_a_volume() -> None:
     check("HOME=$PWD" in project.services["shop"]["run"] and "in memory" not in project.report, project.text + project.report)
 
 
+def messages_and_patterns_are_neither_keys_nor_addresses() -> None:
+    project = Project({"index.php": """<?php $rules = ['secret' => '/^[a-z]{8}$/'];
+$errors['secret'] = "Enter the {$label}.";
+$sql = "UPDATE a SET own_secret = '" . quote($value) . "'";"""})
+    check("forge" not in project.report, project.report)
+    project = Project({"requirements.txt": "flask\npsycopg2", "app.py": FLASK + """import psycopg2
+HELP = "an address looks like 'postgres://a:b@localhost/c'"
+"""})
+    check("app.py:4" not in project.report, project.report)
+
+
+def a_directory_that_an_image_creates_for_uploads_gets_a_volume() -> None:
+    project = Project({"Dockerfile": "FROM debian\nRUN mkdir /media\n" + DOCKERFILE + "RUN mkdir -p themes media /tmp/uploads && true\n",
+                       "compose.yaml": "services: {web: {build: ., ports: ['80:8000']}}"})
+    check([volume.split(":")[1] for volume in project.services["shop"]["volumes"]] == ["/app/media"], project.text)
+
+
 if __name__ == "__main__":
     with HOME:
         sys.exit(run_cases([a_mask_and_an_operand_are_no_keys, the_name_of_a_session_entry_is_no_key, a_published_key_of_a_cipher_is_required,
                             a_switch_of_an_earlier_stage_is_no_secret, an_imported_module_is_no_data_directory,
                             the_parts_of_a_concatenation_are_neither_keys_nor_statements, a_service_with_its_own_jdbc_url_needs_no_other_driver,
-                            a_store_that_is_in_memory_by_default_is_replaced_or_named, the_files_of_derby_in_the_home_directory_are_on_a_volume]))
+                            a_store_that_is_in_memory_by_default_is_replaced_or_named, the_files_of_derby_in_the_home_directory_are_on_a_volume,
+                            messages_and_patterns_are_neither_keys_nor_addresses, a_directory_that_an_image_creates_for_uploads_gets_a_volume]))
