@@ -3,12 +3,14 @@
 #define ISOLATED_CALLER_H
 
 #include "bytes/buf_local.h"
+#include "net/net.h"
 #include "node_test.h"
 #include "test.h"
 #include "token_cache/token_cache_service.h"
 
 #include <poll.h>
 #include <sys/fsuid.h>
+#include <sys/socket.h>
 #include <unistd.h>
 
 enum {

@@ -54,7 +54,7 @@ def the_code_and_the_readme_choose_the_database() -> None:
         equal("printenv DB_USER DB_PASSWORD" in report, program == "postgres")
 
 
-def an_installer_that_asks_for_the_database_comes_before_a_sample() -> None:
+def an_installer_that_needs_the_database_comes_before_a_sample() -> None:
     files = {"index.php": MYSQL, "config.sample.php": "<?php $db_pass = '';", "install.php": "<?php"}
     report = Project({**files, "lib/wizard/database.tpl": FORM}).report
     check("In the installer" in report and "Copy" not in report, report)
@@ -94,6 +94,6 @@ def an_image_in_a_copy_knows_that_the_gateway_does_tls() -> None:
 if __name__ == "__main__":
     with HOME:
         sys.exit(run_cases([the_only_folder_with_an_index_is_served, composer_may_require_a_newer_version, the_code_and_the_readme_choose_the_database,
-                            an_installer_that_asks_for_the_database_comes_before_a_sample, a_constant_of_a_class_cannot_read_a_variable,
+                            an_installer_that_needs_the_database_comes_before_a_sample, a_constant_of_a_class_cannot_read_a_variable,
                             a_sample_without_a_database_is_named_if_the_readme_does, an_image_in_a_copy_knows_that_the_gateway_does_tls,
                             syntax_of_php_7_is_reported, a_lone_index_gets_all_paths]))

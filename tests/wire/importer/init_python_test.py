@@ -189,7 +189,7 @@ def a_project_of_setuptools_finds_its_own_version() -> None:
         check(project.evaluate("import importlib.metadata as m; print(m.version('shop'))") == "1.2", name)
 
 
-def old_code_asks_for_an_older_python() -> None:
+def old_code_gets_an_older_python() -> None:
     def prepare(code: str, flask: str) -> str:
         project = Project({"app.py": FLASK + code, "requirements.txt": "flask", "setup.py": "import distutils", "pipes.py": "",
                            f"old/flask-{flask}.dist-info/METADATA": f"Name: flask\nVersion: {flask}\n"})
@@ -268,4 +268,4 @@ if __name__ == "__main__":
                             a_server_gets_the_site_that_it_serves_from_outside_its_directory, old_packages_get_what_they_expect,
                             the_file_that_completes_the_application_is_served, the_command_for_the_first_account_is_named,
                             migrations_that_expect_tables_do_not_run, files_in_the_instance_directory_are_kept,
-                            old_code_asks_for_an_older_python, a_project_of_setuptools_finds_its_own_version]))
+                            old_code_gets_an_older_python, a_project_of_setuptools_finds_its_own_version]))

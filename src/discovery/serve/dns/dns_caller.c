@@ -1,7 +1,7 @@
 /* Recognizes the deployed service that has sent a query, because names depend on its project.
  *
  * Just after the start of an instance or of the server, the directory of instances may lack an
- * isolated instance. A query from an unrecognized sender then waits for the directory (ADR 0149). */
+ * isolated instance. The query of an unrecognized sender then waits for it (ADR 0149). */
 #include "dns/dns_priv.h"
 
 #include "mem/mem.h"
