@@ -263,6 +263,14 @@ bool blocks_delete_discarded(struct block_store *blocks)
     return true;
 }
 
+bool blocks_has_discarded(struct block_store *blocks)
+{
+    mutex_lock(&blocks->lock);
+    const bool has_discarded = !list_empty(&blocks->trash);
+    mutex_unlock(&blocks->lock);
+    return has_discarded;
+}
+
 /* ---- opening and closing --------------------------------------------------------------------- */
 
 /* Registers a file found in the directory at startup. Ignores any name that is not exactly a block

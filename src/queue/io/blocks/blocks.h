@@ -162,6 +162,8 @@ void blocks_discard_group(struct block_store *blocks, uint32_t group);
 /* Deletes one file discarded by blocks_discard_stream or blocks_discard_group. Returns false if no
  * such file can be deleted at the moment. */
 bool blocks_delete_discarded(struct block_store *blocks);
+/* True if discarded files remain, also while a reader still uses them. Never blocks. */
+bool blocks_has_discarded(struct block_store *blocks);
 
 /* ---- standalone records, for backups --------------------------------------------------------- */
 

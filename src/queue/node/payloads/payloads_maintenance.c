@@ -231,7 +231,9 @@ static void compact_if_due(struct payloads_maintenance *maintenance)
         struct blocks_stats blocks = blocks_stats(payloads->blocks);
         store_stats(payloads->store, &store);
         uint64_t changes = store.commits + blocks.written;
-        if (changes == maintenance->changes && !maintenance->again && blocks.damaged_files == 0) {
+        /* A group's files are discarded after its last commit, so `changes` does not show that. */
+        if (changes == maintenance->changes && !maintenance->again && blocks.damaged_files == 0 &&
+            !blocks_has_discarded(payloads->blocks)) {
             maintenance->compaction.due = maintenance_now(maintenance) + PAUSE_MIN;
             return;
         }

@@ -20,6 +20,7 @@
 #include <fcntl.h>
 #include <glob.h>
 #include <semaphore.h>
+#include <stdatomic.h>
 #include <stdio.h>
 #include <sys/stat.h>
 #include <unistd.h>
@@ -1066,6 +1067,58 @@ static void lagging_rows_do_not_report_a_group_as_empty(void **state)
     rig_done(&rig);
 }
 
+/* ---- files that are discarded after the last commit ------------------------------------------ */
+
+#define QUIET_TIME CLK_MS(2500) /* more than twice the pause between two passes over the blocks */
+
+static atomic_bool defers_discard;
+static struct block_store *_Atomic deferred_blocks;
+static _Atomic clk_ns last_pass_at;
+
+/* NOLINTBEGIN(bugprone-reserved-identifier,cert-dcl37-c,cert-dcl51-cpp): the linker's names */
+void __real_blocks_discard_group(struct block_store *blocks, uint32_t group);
+void __wrap_blocks_discard_group(struct block_store *blocks, uint32_t group);
+bool __real_blocks_delete_discarded(struct block_store *blocks);
+bool __wrap_blocks_delete_discarded(struct block_store *blocks);
+
+void __wrap_blocks_discard_group(struct block_store *blocks, uint32_t group)
+{
+    if (atomic_exchange(&defers_discard, false)) {
+        last_pass_at = loop_clock();
+        deferred_blocks = blocks;
+    } else {
+        __real_blocks_discard_group(blocks, group);
+    }
+}
+
+/* Each pass over the blocks calls this function. */
+bool __wrap_blocks_delete_discarded(struct block_store *blocks)
+{
+    if (blocks == deferred_blocks) {
+        last_pass_at = loop_clock();
+    }
+    return __real_blocks_delete_discarded(blocks);
+}
+
+/* NOLINTEND(bugprone-reserved-identifier,cert-dcl37-c,cert-dcl51-cpp) */
+
+static void an_idle_node_deletes_the_blocks_of_a_replica_that_has_ended(void **state)
+{
+    (void)state;
+    struct rig rig;
+    rig_init(&rig, 3, 1, 0);
+    publish(&rig, 3000);
+    const uint32_t from = leader_of(&rig);
+    WAIT_UNTIL(bytes_in_blocks(&rig, from) > 0);
+    defers_discard = true;
+    request_replica_move(&rig, from, (from + 1) % 3);
+    WAIT_UNTIL(deferred_blocks != NULL && loop_clock() > last_pass_at + QUIET_TIME);
+    assert_true(bytes_in_blocks(&rig, from) > 0);
+    blocks_discard_group(deferred_blocks, GROUP);
+    WAIT_UNTIL(bytes_in_blocks(&rig, from) == 0);
+    rig_done(&rig);
+}
+
 int main(int argc, char **argv)
 {
     test_skip_without_backend();
@@ -1085,6 +1138,7 @@ int main(int argc, char **argv)
         cmocka_unit_test(blocks_are_truncated_to_a_rebuilt_state),
         cmocka_unit_test(a_full_tail_that_cannot_be_written_stops_the_node_and_loses_nothing),
         cmocka_unit_test(a_replica_does_not_skip_what_it_has_confirmed),
+        cmocka_unit_test(an_idle_node_deletes_the_blocks_of_a_replica_that_has_ended),
         cmocka_unit_test(lagging_rows_do_not_report_a_group_as_empty),
     };
     cmocka_set_test_filter(argc > 1 ? argv[1] : NULL);
