@@ -59,6 +59,8 @@ export const reason = {
   'the service was stopped before the rollout finished': '服务在部署完成前被停止',
   'the database {0:text} is outside every volume, and would be lost: run flotilla volume capture {1} VOLUME, or list the path in "disposable"':
     '数据库 {0} 不在任何数据卷中，将会丢失：请运行 flotilla volume capture {1} VOLUME，或把该路径列入“disposable”',
+  'the file {0:text} is outside every volume, and would be lost: run flotilla volume capture {1} VOLUME DIRECTORY, or list it in "disposable"':
+    '文件 {0} 不在任何数据卷中，将会丢失：请运行 flotilla volume capture {1} VOLUME DIRECTORY，或把它列入“disposable”',
   'a new release discards data that {0} keeps outside every volume, such as {1:text}: save it with flotilla volume capture, or list it in "disposable"':
     '新版本会丢弃 {0} 存放在数据卷之外的数据，例如 {1}：请用 flotilla volume capture 保存，或把它列入“disposable”',
   '{0:text} of {1} was copied into the volume {2}: add it to "volumes"':
@@ -295,7 +297,7 @@ export const load = {
   'idle for {0}s': '已空闲 {0} 秒',
   'load spike': '负载突增',
   'limited by scale.min and scale.max': '受 scale.min 和 scale.max 限制',
-  'keeps the instances that have a database outside every volume': '保留数据库不在任何数据卷中的实例',
+  'keeps the instances that have data outside every volume': '保留数据不在任何数据卷中的实例',
   '{0:text} {1:text} {2:text}, which {3} keeps outside every volume{4:text}': '{0} {1} {2}，{3} 将其存放在数据卷之外{4}',
   '; further instances have such data': '；还有其他实例存有此类数据',
   'set manually': '手动设置',

@@ -11,6 +11,7 @@
 #include "manifest/manifest_project.h"
 #include "manifest/manifest_volume.h"
 #include "process/process.h"
+#include "rollout/rollout_stray.h"
 #include "shim/exec.h"
 #include "tunnel_client/tunnel_client.h"
 #include "volume/volume.h"
@@ -85,6 +86,7 @@ static int review_files(const struct capture *c)
     const bool has_database =
         json_array_size(json_object_get(c->instance, CLI_STRAY_DATABASES)) > 0;
     const char *left = NULL;
+    const char *content_left = NULL;
     bool copies = has_database;
     JSON_IN_FOREACH (path, json_object_get(c->instance, CLI_STRAY_FILES)) {
         const bool is_copied =
@@ -92,11 +94,20 @@ static int review_files(const struct capture *c)
             manifest_disposable_covers(bytes_of_str(c->directory), json_in_text(path));
         copies |= is_copied;
         left = left != NULL || is_copied ? left : json_string_value(path);
+        if (!is_copied && rollout_stray_is_user_content(json_in_text(path))) {
+            content_left = json_string_value(path);
+        }
     }
     if (!copies) {
         return client_fail(&c->work->client, CLIENT_FAILED,
                            "%s has files such as %s: name their directory as the last argument",
                            client_text(c->instance, "id"), left);
+    }
+    if (content_left != NULL) {
+        return client_fail(&c->work->client, CLIENT_FAILED,
+                           "files such as %s would not be copied, and would be lost: name a "
+                           "directory that has all the data, or delete those files first",
+                           content_left);
     }
     return left == NULL ? CLIENT_OK
                         : client_fail(&c->work->client, CLIENT_OK,

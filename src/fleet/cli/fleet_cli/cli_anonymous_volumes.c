@@ -6,8 +6,10 @@
 #include "fleet_cli/cli_volume.h"
 #include "image_config/image_database.h"
 #include "image_config/image_volumes.h"
+#include "json_in/json_in.h"
 #include "json_in/json_member.h"
 #include "level/level.h"
+#include "rollout/rollout_stray.h"
 
 #include <stdio.h>
 
@@ -144,18 +146,21 @@ static bool warn_of_stray_data(const struct cli_work *work, const json_t *servic
 }
 
 /* True if the cluster rejects a restart of the service, and says why. */
-static bool has_protected_database(const json_t *service)
+static bool has_protected_data(const json_t *service)
 {
     bool found = false;
     JSON_IN_FOREACH (one, json_object_get(service, "instances")) {
         found |= json_array_size(json_object_get(one, CLI_STRAY_DATABASES)) > 0;
+        JSON_IN_FOREACH (path, json_object_get(one, CLI_STRAY_FILES)) {
+            found |= rollout_stray_is_user_content(json_in_text(path));
+        }
     }
     return found && client_number(service, "edition") >= 2;
 }
 
 void cli_anonymous_warn_of_new_values(const struct cli_work *work, const json_t *service)
 {
-    if (!has_protected_database(service)) {
+    if (!has_protected_data(service)) {
         (void)warn_of_stray_data(work, service, 0, RESTART_DISCARDS);
     }
 }
@@ -170,7 +175,7 @@ static bool warn_of_discarded_instances(const struct cli_work *work, const char 
     if (action == CLI_ANONYMOUS_SCALE) {
         effect = count < client_number(service, "count") ? "scaling down can discard" : NULL;
     } else if (action == CLI_ANONYMOUS_RESTART) {
-        effect = has_protected_database(service) ? NULL : RESTART_DISCARDS;
+        effect = has_protected_data(service) ? NULL : RESTART_DISCARDS;
     } else if (action == CLI_ANONYMOUS_ROLLBACK) {
         effect = NULL; /* the command prints the warning of the response */
     }

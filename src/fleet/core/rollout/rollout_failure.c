@@ -260,8 +260,8 @@ static struct bytes find_deadline_failure(struct rollout_service_evaluation *eva
 }
 
 /* The API rejects such a release too, but it sees neither the releases that a new secret causes,
- * nor a database that appears later. Once the promotion has begun, failing would lose data too. */
-static struct bytes find_discarded_database(struct rollout_service_evaluation *eval)
+ * nor data that appears later. Once the promotion has begun, failing would lose data too. */
+static struct bytes find_discarded_data(struct rollout_service_evaluation *eval)
 {
     const struct rollout_release *candidate = eval->candidate;
     struct err_note note;
@@ -278,7 +278,7 @@ static struct bytes find_discarded_database(struct rollout_service_evaluation *e
 struct bytes rollout_find_candidate_failure(struct rollout_service_evaluation *eval)
 {
     struct bytes failure = rollout_find_primary_failure(eval);
-    failure = failure.len > 0 ? failure : find_discarded_database(eval);
+    failure = failure.len > 0 ? failure : find_discarded_data(eval);
     failure = failure.len > 0 ? failure : find_instance_failure(eval);
     failure = failure.len > 0 ? failure : find_test_failure(eval);
     failure = failure.len > 0 ? failure : find_traffic_failure(eval);

@@ -336,10 +336,10 @@ ERR_CHECKED enum err rollout_append_volume_assignments(const struct rollout_inst
 
 /* ---- rollout_stray.c ------------------------------------------------------------------------- */
 
-/* True if the instance has `edition: 2` and a stray database. Neither autoscaling nor rebalancing
+/* True if the instance has `edition: 2`, and a stray database or user content. Neither autoscaling nor rebalancing
  * may stop it. */
-bool rollout_has_protected_database(const struct rollout_instance *instance);
-uint32_t rollout_count_protected_databases(const struct rollout_service_evaluation *eval);
+bool rollout_has_protected_data(const struct rollout_instance *instance);
+uint32_t rollout_count_protected_instances(const struct rollout_service_evaluation *eval);
 
 /* ---- rollout_failure.c ----------------------------------------------------------------------- */
 

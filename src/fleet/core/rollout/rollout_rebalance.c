@@ -80,7 +80,7 @@ static bool may_rebalance(const struct rollout_service_evaluation *eval,
 {
     return eval->round->input->rebalances && !rollout_is_sidecar(group->release) &&
            eval->candidate == NULL && group->count > 1 && !rollout_has_anonymous_data(eval) &&
-           rollout_count_protected_databases(eval) == 0 && !group->release->manifest->exclusive &&
+           rollout_count_protected_instances(eval) == 0 && !group->release->manifest->exclusive &&
            group->release->manifest->volumes.count == 0;
 }
 

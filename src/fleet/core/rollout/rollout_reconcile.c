@@ -382,11 +382,11 @@ static void remove_excess_instances(struct group_reconciliation *k,
     }
 }
 
-/* Scales down to `left` fresh instances. Those with a protected database are removed last. */
+/* Scales down to `left` fresh instances. Those with protected data are removed last. */
 static void scale_down(struct group_reconciliation *k, uint32_t left)
 {
     for (struct rollout_instance *at = k->eval->instances; at != NULL; at = at->next) {
-        if (at->kind == SERVER_FRESH && rollout_has_protected_database(at)) {
+        if (at->kind == SERVER_FRESH && rollout_has_protected_data(at)) {
             set_instance_class(k, at, SERVER_SPARED);
         }
     }

@@ -352,9 +352,9 @@ static void update_desired_instance_count(struct rollout_service_evaluation *eva
         uint32_t wanted = count;
         /* A service that is scaled to zero has one instance while it tests a release. */
         const uint64_t holders =
-            min_u64(rollout_count_protected_databases(eval), max_u64(deployment->count, 1));
+            min_u64(rollout_count_protected_instances(eval), max_u64(deployment->count, 1));
         if (holders > max_u64(count, manifest->scale.min) && holders <= manifest->scale.max) {
-            why = "keeps the instances that have a database outside every volume";
+            why = "keeps the instances that have data outside every volume";
         }
         count = (uint32_t)max_u64(count, holders);
         count = (uint32_t)min_u64(max_u64(count, manifest->scale.min), manifest->scale.max);

@@ -8,6 +8,16 @@
 #include "rollout/rollout_priv.h"
 #include "text/text.h"
 
+/* clang-format off */
+static const char *const DATA_DIRECTORIES[] = {
+    "upload", "uploads", "uploaded", "attachments", "avatars", "media", "data"};
+static const char *const DERIVED_DIRECTORIES[] = {
+    "thumb", "thumbs", "thumbnail", "thumbnails", "previews", "resized", "generated", "captcha"};
+static const char *const DOCUMENT_EXTENSIONS[] = {
+    "jpg", "jpeg", "png", "gif", "webp", "avif", "heic", "pdf", "epub", "doc", "docx", "xls",
+    "xlsx", "pptx", "odt", "ods", "mp3", "m4a", "ogg", "flac", "mp4", "mov", "webm", "mkv"};
+/* clang-format on */
+
 enum {
     PATH_SHOWN_MAX = 80
 };
@@ -28,15 +38,56 @@ bool rollout_stray_next(struct bytes *list, struct bytes *ret_path)
     return ret_path->len > 0;
 }
 
+static bool is_one_of(struct bytes name, const char *const *names, size_t count)
+{
+    bool found = false;
+    for (size_t i = 0; i < count && !found; i++) {
+        found = bytes_eq_nocase(name, bytes_of_str(names[i]));
+    }
+    return found;
+}
+
+bool rollout_stray_is_user_content(struct bytes path)
+{
+    bool is_in_data_directory = false;
+    for (size_t slash; (slash = bytes_find(path, '/')) < path.len;) {
+        const struct bytes directory = bytes_of(path.data, slash);
+        if (is_one_of(directory, DERIVED_DIRECTORIES, COUNT_OF(DERIVED_DIRECTORIES))) {
+            return false;
+        }
+        is_in_data_directory |= is_one_of(directory, DATA_DIRECTORIES, COUNT_OF(DATA_DIRECTORIES));
+        path = bytes_from(path, slash + 1);
+    }
+    const uint8_t *dot = path.len > 0 ? memrchr(path.data, '.', path.len) : NULL;
+    return is_in_data_directory ||
+           (dot != NULL && is_one_of(bytes_from(path, (size_t)(dot - path.data) + 1),
+                                     DOCUMENT_EXTENSIONS, COUNT_OF(DOCUMENT_EXTENSIONS)));
+}
+
+static bool is_disposable(struct bytes path, const struct manifest *m)
+{
+    bool found = false;
+    for (uint32_t i = 0; i < m->disposable.count && !found; i++) {
+        found = manifest_disposable_covers(m->disposable.at[i].name, path);
+    }
+    return found;
+}
+
 /* Returns the first path that the manifest does not declare disposable, or an empty slice. */
 static struct bytes find_needed_path(struct bytes list, const struct manifest *m)
 {
     for (struct bytes path; rollout_stray_next(&list, &path);) {
-        bool is_covered = false;
-        for (uint32_t i = 0; i < m->disposable.count && !is_covered; i++) {
-            is_covered = manifest_disposable_covers(m->disposable.at[i].name, path);
+        if (!is_disposable(path, m)) {
+            return text_truncate(path, PATH_SHOWN_MAX);
         }
-        if (!is_covered) {
+    }
+    return BYTES_LITERAL("");
+}
+
+static struct bytes find_needed_user_content(struct bytes files, const struct manifest *m)
+{
+    for (struct bytes path; rollout_stray_next(&files, &path);) {
+        if (rollout_stray_is_user_content(path) && !is_disposable(path, m)) {
             return text_truncate(path, PATH_SHOWN_MAX);
         }
     }
@@ -76,6 +127,14 @@ static enum err describe_loss(const struct stray_check *check, const struct flee
                             "the database %.*s is outside every volume, and would be lost: run "
                             "flotilla volume capture %s VOLUME, or list the path in \"disposable\"",
                             BYTES_PRINT(path), id);
+    }
+    const struct bytes content = find_needed_user_content(row->report.stray_files, m);
+    if (may_reject && content.len > 0) {
+        return err_note_set(note, ERR_CONFLICT,
+                            "the file %.*s is outside every volume, and would be lost: run "
+                            "flotilla volume capture %s VOLUME DIRECTORY, or list it in "
+                            "\"disposable\"",
+                            BYTES_PRINT(content), id);
     }
     return err_note_set(note, ERR_OK,
                         "a new release discards data that %s keeps outside every volume, such as "
@@ -175,19 +234,20 @@ enum err rollout_stray_warn(struct table_txn *txn, const struct rollout_stray_op
 
 /* ---- the planner ----------------------------------------------------------------------------- */
 
-bool rollout_has_protected_database(const struct rollout_instance *instance)
+bool rollout_has_protected_data(const struct rollout_instance *instance)
 {
     const struct manifest *m = instance->release->manifest;
     return instance->row.desired == FLEET_SERVING && rollout_is_alive(instance) &&
            manifest_is_second_edition(m) &&
-           find_needed_path(instance->report.stray_databases, m).len > 0;
+           (find_needed_path(instance->report.stray_databases, m).len > 0 ||
+            find_needed_user_content(instance->report.stray_files, m).len > 0);
 }
 
-uint32_t rollout_count_protected_databases(const struct rollout_service_evaluation *eval)
+uint32_t rollout_count_protected_instances(const struct rollout_service_evaluation *eval)
 {
     uint32_t count = 0;
     for (const struct rollout_instance *at = eval->instances; at != NULL; at = at->next) {
-        count += rollout_has_protected_database(at);
+        count += rollout_has_protected_data(at);
     }
     return count;
 }

@@ -31,6 +31,8 @@ static const char *const SCRATCH_FILES[] = {
 /* clang-format on */
 
 enum {
+    /* the part of a list that only user content may fill, so that other files cannot hide it */
+    RESERVED_BYTES = VOLUME_STRAY_PATHS_MAX / 4,
     HEADER_BYTES = 32,
     SECTOR_BYTES = 512 /* the files of HEADERS consist of whole sectors */
 };
@@ -138,7 +140,8 @@ static void add_path(const struct volume_stray_scan *scan, struct volume_stray_l
         fnmatch(CELERY_SCHEDULE, scan->path, FNM_EXTMATCH) == 0) {
         return;
     }
-    if (to->len + path.len < sizeof(to->paths)) {
+    const bool is_protected = to == &scan->databases || rollout_stray_is_user_content(path);
+    if (to->len + path.len < sizeof(to->paths) - (is_protected ? 0 : RESERVED_BYTES)) {
         bytes_copy(to->paths + to->len, path);
         text_hide_controls((uint8_t *)to->paths + to->len, path.len);
         to->len += path.len;

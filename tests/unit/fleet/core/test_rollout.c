@@ -710,11 +710,12 @@ static void instances_move_to_new_nodes_one_at_a_time(void **state)
     assert_int_equal(s.most, 4);
 }
 
-static void report_stray_database(uint32_t number)
+static void report_stray_data(uint32_t number, const char *databases, const char *files)
 {
     struct fleet_row row = read_row(SHOP, FLEET_REPORT, number);
     row.name = SHOP;
-    row.report.stray_databases = BYTES_LITERAL("/tmp/a.db\n");
+    row.report.stray_databases = bytes_of_str(databases);
+    row.report.stray_files = bytes_of_str(files);
     OK(fleet_report_encode_begin(&s.w->body));
     OK(fleet_append_report_with_stray(&row, &s.w->body));
     run_now(FLEET_CMD_REPORT_STRAY);
@@ -727,13 +728,14 @@ static void autoscale(uint32_t count)
     advance_time(MINUTES);
 }
 
-static void autoscaling_and_rebalancing_keep_a_stray_database(void **state)
+static void autoscaling_and_rebalancing_keep_databases_and_uploads(void **state)
 {
     (void)state;
     deploy_on_one_node("edition=2;project=shop;scale.min=0;scale.max=4");
     autoscale(4);
-    report_stray_database(3);
-    report_stray_database(4);
+    report_stray_data(1, "", "/app/state.json\n/app/media/thumbnails/a.png\n/app/metadata/png\n");
+    report_stray_data(3, "/tmp/a.db\n", "");
+    report_stray_data(4, "", "/app/state.json\n/app/public/A.JPG\n");
     add_two_nodes();
     advance_time(10 * MINUTES);
     assert_serving(1, 4, 0, 0);
@@ -750,7 +752,7 @@ static void an_older_file_is_autoscaled_despite_a_stray_database(void **state)
 {
     (void)state;
     deploy_on_one_node("scale.min=0;scale.max=4");
-    report_stray_database(1);
+    report_stray_data(1, "/tmp/a.db\n", "");
     autoscale(0);
     assert_serving(1, 0, 0, 0);
 }
@@ -1132,7 +1134,7 @@ int main(void)
         STORY(a_failed_instance_is_rescheduled_with_backoff),
         STORY(after_a_mass_failure_one_instance_is_retried_first),
         STORY(instances_move_to_new_nodes_one_at_a_time),
-        STORY(autoscaling_and_rebalancing_keep_a_stray_database),
+        STORY(autoscaling_and_rebalancing_keep_databases_and_uploads),
         STORY(an_older_file_is_autoscaled_despite_a_stray_database),
         STORY(a_leader_checks_again_until_new_nodes_are_reachable),
         STORY(single_instances_and_releases_in_progress_are_not_moved),
