@@ -48,7 +48,7 @@ class Plan:
     subsystems: Sequence[str] = ()  # if any, only their tests run
     builds_everything: bool = False  # DEV also compiles the programs that no test runs, such as the benchmarks
     runs_every_test: bool = False  # a line of tests/skipped.txt that matches no test is then an error
-    long_checks: Sequence[tiers.Entry] = ()  # they run last, one after another
+    long_checks: Sequence[tiers.Entry] = ()  # they run before the last step, one after another
 
     def includes(self, step: Step, name: str, suites: Sequence[str]) -> bool:
         """Returns whether the step runs the test that has this name and these Meson suites."""
@@ -109,7 +109,7 @@ ALL = Plan(budget_s=75 * 60, builds_everything=True, runs_every_test=True, steps
 QUICK = Plan(budget_s=DEFAULT.budget_s, steps=[GATE, UNIT])
 PACKAGED_WIRE = Plan(budget_s=25 * 60, steps=[Step(PACKAGE, "wire", 1300, per_core=4)])
 WIRE_SHARES = 8  # as in tests/wire/meson.build
-LINTED_COMMIT = "e9930dbd258d471c0dcaf12918a971427b15c20c"  # CI's clang-tidy has accepted its files; move it forward when the lint gate becomes slow
+LINTED_COMMIT = "6dc465b18eef12190988b61a9159cfeac8264d58"  # CI's clang-tidy has accepted its files; move it forward when the lint gate becomes slow
 
 
 def ci_plan(seed: int) -> Plan:

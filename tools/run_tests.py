@@ -454,10 +454,12 @@ def build_released(seed: int | None) -> Case:
 
 
 def run_planned(plan, seed):
-    """Every step of the plan; returns their cases."""
+    """Every step and long check of the plan; returns their cases."""
     cases, built, ahead, ran = [], {}, {}, set()
     for step in plan.steps:
         build = step.build
+        if step is plan.steps[-1]:  # the long checks mostly wait, so the last build continues beside them
+            cases += [case for check in plan.long_checks for case in run_long_check(check, seed)]
         if build not in built:
             built[build] = compile_all(build, functools.partial(targets_of, plan), ahead.get(build))
             cases.append(built[build])
@@ -528,7 +530,6 @@ def main():
     started = time.monotonic()
     say(f"seed of the random runs: {args.seed} (repeat with ./test --seed {args.seed})")
     cases = run_changed(args, started) if args.changed else run_planned(plan, args.seed)
-    cases += [case for check in plan.long_checks for case in run_long_check(check, args.seed)]
     write_report(cases)
 
     failed = [case for case in cases if case.outcome == "failed"]

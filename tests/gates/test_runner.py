@@ -214,7 +214,7 @@ def _events(*words: str, background_ends: bool = False) -> list[str]:
     with unittest.mock.patch.multiple(
             run_tests, introspected=_introspected, compile_all=compile_all, can_make_threads=lambda program: True,
             build_released=lambda seed: events.append("compile released") or run_tests.Case("build/released", "passed"),
-            check_skips=lambda *_: [],
+            check_skips=lambda *_: [], run_long_check=lambda check, seed: events.append(f"check {check.name}") or [],
             build_ahead=lambda plan, build: events.append(f"begin {build.profile}") or job,
             run_suite=lambda step, tests, seed: events.extend(f"{name}@{step.build.profile}" for name in tests) or []):
         cases = run_tests.run_planned(plans.choose(plans.parse_arguments(words)), 1)
@@ -236,6 +236,12 @@ def all_runs_every_test_and_the_wire_tests_with_sanitizers() -> None:
     assert {"wire_kv@dev", "wire_kv@tsan", "wire_queue@release", "core_kv@tsan"} <= set(ran) and "wire_kv@release" not in ran, ran
 
 
+def ci_runs_its_long_checks_while_the_last_build_compiles() -> None:
+    events = _events("--ci", "--seed", "1", background_ends=True)
+    checks = [f"check {check.name}" for check in plans.ci_plan(1).long_checks]
+    assert checks and events[-len(checks) - 2:] == [*checks, "finish fuzz", "fuzz_jute@fuzz"], events
+
+
 def ci_runs_every_test_once_with_every_seed() -> None:
     for seed in range(plans.WIRE_SHARES):
         ran = _tests_run("--ci", "--seed", str(seed))
@@ -251,7 +257,7 @@ def ci_sanitizes_the_share_of_the_wire_tests_that_the_seed_chooses() -> None:
 
 
 def ci_compiles_in_the_background() -> None:
-    builds = [event for event in _events("--ci", "--seed", "4") if "@" not in event]
+    builds = [event for event in _events("--ci", "--seed", "4") if "@" not in event and not event.startswith("check ")]
     assert builds == ["compile release", "begin dev", "finish dev", "begin tsan", "compile released", "finish tsan", "begin fuzz",
                       "finish fuzz"], builds
     builds = [event for event in _events("--ci", "--seed", "4", background_ends=True) if "@" not in event]
