@@ -335,6 +335,9 @@ function databases.connect(m)
   if m.database then
     databases.use(m, m.database)
     m:why("It uses a database (%s).", m.database)
+    -- If the documentation connects the image with variables, an address in the code is only a default or an example.
+    local is_documented = m.image and not m.declared and not m.python and m.examples[1]
+      and re.has(data.flatten(m.env), "^(?:" .. table.concat(data.keys(m.examples[1].variables), "|") .. ")=.*db-password")
     if m.go then
       connect_go(m)
     end
@@ -342,7 +345,9 @@ function databases.connect(m)
     if m.declared or m.spring or not re.has(m.source, [[\bDATABASE_URL\b]]) then
       connect_settings(m)
     end
-    name_fixed_login(m, m.database)
+    if not is_documented then
+      name_fixed_login(m, m.database)
+    end
   end
   if m.python and m.kind == "dockerfile" and (not m.declared or m.declared.database) then
     connect_python_image(m)

@@ -1,5 +1,6 @@
 -- Reads what the documentation and the comments of a repository say of its environment variables.
 local data = require("data")
+local host = require("host")
 local keys = require("keys")
 local re = require("re")
 local Set = require("set")
@@ -15,8 +16,15 @@ local RECIPE = [[\bopenssl rand -(?:hex|base64) \d{2,3}\b]]
 local CIPHER_KEY = "(?:^|_)(?:ENC|CRYPT|CRYPTO|ENCRYPT|ENCRYPTION|HMAC)_?(?:KEY|SECRET)$"
 local FIRST_USER = "(?:DEFAULT|INIT|INITIAL|FIRST|BOOTSTRAP)_?(?:ADMIN|USER|SUPERUSER)(?:_USER)?_"
 
+local CONDITION = [[\b(?:if|when|unless|only|optional|for|to|with|not|no|default|defaults)\b]]
+
+local sources = {} -- by the directory of each module
+
+-- The commands of Python and Node.js that create a key are replaced with the same command of OpenSSL.
 local function read(m)
-  return m:read_all(FILES) .. (not m.is_top and m:read_all(m.top .. FILES) or "")
+  sources[m.dir] = sources[m.dir] or re.replace(m:read_all(FILES) .. (not m.is_top and m:read_all(m.top .. FILES) or ""),
+    [[\b(?:secrets\.token_hex\((\d+)\)|randomBytes\((\d+)\)\.toString\(.hex)]], "openssl rand -hex %1%2 ")
+  return sources[m.dir]
 end
 
 -- True for a name that begins with that of the project or of its Go module. A library may read it without any trace in the code.
@@ -45,8 +53,8 @@ end
 
 -- Returns true if the documentation says how to create the key `name`, which then gets such a value.
 function documents.create_key(m, name)
-  local recipe = re.has(name, "(?:KEY|SECRET|SALT|PEPPER)$") and not keys.is_foreign(name) and not keys.is_login_password(m, name)
-    and not m.env[name] and not m.framework
+  local recipe = re.has(name, "(?:KEY|SECRET|SALT|PEPPER|PASS_?JWT|JWT_?PASS)$") and not keys.is_foreign(name)
+    and not keys.is_login_password(m, name) and not m.env[name] and not m.framework
     and (find_recipe(read(m), name) or re.has(name, CIPHER_KEY) and guess_recipe(m, read(m), name))
   if recipe == "openssl rand -hex 32" then
     keys.generate(m, name)
@@ -58,17 +66,81 @@ function documents.create_key(m, name)
   return recipe and true or false
 end
 
+-- Returns what the comments of .env.example say of each variable that it sets, in lower case: the comment in its line,
+-- or else the one directly above it.
+local function read_comments(m)
+  local comments, above, path = data.new_map(), "", m:find("{.env,env}.{example,sample,template,dist}")
+  for line in (path and host.read(m.dir .. path) .. "\n" or ""):gmatch("([^\n]*)\n") do
+    local name, rest = line:match("^(%u[%u%d_]*)=(.*)")
+    if name then
+      data.put(comments, name, (rest:match("%s#(.*)") or above):lower())
+    end
+    local is_shared = name and re.has(above:lower(), [[\b(?:both|each of)\b|^[-#= ]*required[-#=: ]*$]])
+    above = is_shared and above or line:find("^#") and not line:find("^[# ]*%u[%u%d_]*=") and above .. " " .. line:sub(2, 500) or ""
+  end
+  return comments
+end
+
+-- True if a sentence of a comment calls its variable required, without any condition.
+local function says_required(comment)
+  local sentence = re.match(comment:gsub("%c", " "), [[[^.]*\b(?:required|mandatory)\b[^.]*]])
+  return sentence and not re.has(sentence, CONDITION) and not comment:find("optional")
+end
+
+local function follow_comments(m)
+  for name, comment in data.entries(read_comments(m)) do
+    local has_no_value = m.example[name] == "" or keys.is_confidential(name)
+    m.required:add(says_required(comment) and has_no_value and m.named:has(name) and not m.defaults[name] and not keys.is_foreign(name)
+      and name or nil)
+  end
+end
+
+-- The code may check a variable only in the feature that needs it. That is likely for the key of another party's API,
+-- and certain if the example calls the variable optional.
+local function drop_optional(m, source)
+  local comments = read_comments(m)
+  m.required = m.required:map(function(name)
+    local is_optional = re.has(comments[name], [[^[ (]*optional\b|\(optional\)]])
+      or name:find("._API_KEY$") and not is_own(m, name) and source:find(name, 1, true) and not (comments[name] or ""):find("required")
+        and not re.has(source, name .. ".*(?:[rR]equired|REQUIRED)")
+    if is_optional and re.has(m.source, [[^[ \t]+if *\(!process\.env\.]] .. name .. [[\) *\{?\s*throw]]) then
+      m.mentioned:add(name)
+      return nil
+    end
+    return name
+  end)
+end
+
+-- An example is for plain HTTP, whereas the route has HTTPS. A switch that lets the program serve TLS itself stays off.
+function documents.follow_https(m)
+  for name, value in data.entries(m.project:public_host() and m.env) do
+    if value:lower() == "false" and re.has(name, "(?:^|_)(?:PROD|PRODUCTION|COOKIES?_SECURE|SECURE_COOKIES?)$") then
+      local line = re.match(read(m), [[^.*\b]] .. re.quote(name) .. [[\b.*(?:HTTPS|https\b[^:]).*]])
+      local lines = (read_comments(m)[name] or "") .. "\n" .. (line or "")
+      -- A program that does not trust the gateway would set no secure cookie at all.
+      if re.has(lines:lower(), "true.*https|https.*true") and not re.has(m.source, "TRUST_PROXY|BEHIND_[A-Z_]*PROXY") then
+        m.env[name] = value == "False" and "True" or "true"
+        m:why("The documentation says to turn on %s for HTTPS.", name)
+      else
+        m:add_step('%s of %s is false, as in the repository\'s example: check whether a site with HTTPS needs true', name, m.name)
+      end
+    end
+  end
+end
+
 -- Returns the variables that the README's first table of variables calls required. Later tables are for optional features.
 local function list_required(readme)
-  local header, rows = re.match(readme, [[^(\|.*)\n\|[-:| ]*\n(\|[ `*]*[A-Z][A-Z\d_]+[ `*]*\|.*\n(?:\|.*\n)*)]])
+  local header, rows = re.match(readme, [[^(\|.*)\n\|[-:| ]*\n(\|[ `*]*[A-Z][A-Z\d_]+[A-Z\d_, `*]*\|.*\n(?:\|.*\n)*)]])
   local before = header and re.match(header:lower(), [[^(.*)\|[ *]*(?:required|mandatory)[ *?]*(?:\||$)]])
   local column = before and "^" .. ([[\|[^|]*]]):rep(select(2, before:gsub("|", "")))
     .. [[\|[ *`]*(?:yes|true|✅|✓|✔️?|required)[ *`]*(?:\||$)]]
   local names = Set.new()
   for row in (rows or ""):gmatch("[^\n]+") do
-    local is_required = re.has(row:lower(), column or [=[[(*|] *required\.? *[)*|]]=])
+    local is_required = re.has(row:lower(), column or [=[[(*|] *required\.? *[)*|]|\| *required(?:[.:,]| secret| key)]=])
       and not re.has(row:lower(), [[\b(?:if|when|unless|only|optional)\b]])
-    names:add(is_required and re.match(row, [[^\|[ `*]*]] .. NAME) or nil)
+    for name in re.each(is_required and re.match(row, [[^\|([A-Z\d_, `*]*)]]) or nil, NAME) do
+      names:add(name)
+    end
   end
   return names
 end
@@ -118,16 +190,18 @@ end
 
 function documents.apply(m)
   local source, readme = read(m), m:read_all(m.top .. "{README,Readme,readme}.md"):gsub("\u{a0}", " ")
+  drop_optional(m, source)
   for _, name in ipairs(not m.process and list_required(readme) or {}) do
     local is_read = m.named:has(name) or is_own(m, name) or m.source:find(name, 1, true)
     m.required:add(is_read and not keys.is_foreign(name) and not re.has(m.defaults[name], ".") and name or nil)
   end
   if not m.process then
     require_first_login(m, source)
+    follow_comments(m)
   end
   -- A cipher accepts only a key of the right form, whereas any text can be a signing key.
   local names = Set.new():extend(data.keys(m.examples[1] and m.examples[1].variables)):extend(m.required):extend(data.keys(m.example))
-  for name in re.each(source, [[\b]] .. NAME .. "[^A-Z]*" .. RECIPE) do
+  for name in re.each(source, [[\b([A-Z][A-Z\d_]{5,})[^A-Z]*]] .. RECIPE) do
     names:add((m.named:has(name) or m.source:find(name, 1, true)) and name or nil)
   end
   for _, name in ipairs(names) do

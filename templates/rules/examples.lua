@@ -16,12 +16,22 @@ local DOCUMENTS = "{{README,Readme,readme}.md,README.rst,README,INSTALL.md,DOCKE
   .. "{docs,doc,docker,Docker}/{,*/}{README,[iI]nstall*,*[dD]ocker*,[sS]elf*[hH]ost*,[dD]eploy*,[gG]etting*,[qQ]uick*}.md,"
   .. "{*/*,*/*/*}/docker.md,{docs,docs/*,docs/*/*}/{install*,docker*}.rst}"
 local COMPOSE_DIRS = "{,docker/,Docker/,.docker/,docker/*/,Docker/*/,deploy/,compose/,contrib/,contrib/docker*/}"
+local SAMPLE_DIRS = "{example,examples,doc,docs,deploy,deployment,install}/{,docker*/,compose/}"
 local COMPOSE_NAMES = "{compose,docker-compose}*.{yaml,yml}{,.example}"
 local NOT_DATA = [[^/(?:etc|dev|proc|sys|run|var/run|var/log|go/pkg)\b|/[^/]*\w\.\w+$|/\.?(?:src|public|static|collectstatic|]]
   .. "templates|html|dist|build|out|target|next|nuxt|venv|certs?|ssl|tls|secrets|node_modules|vendor|bundle|packages)$"
 local SERVERS = "^(?:postgres(?:ql)?|mysql|mariadb|redis|mongo(?:db)?|nginx|node|python|golang|minio|grafana|prometheus)$"
 local HERE, ABOVE = [[^\./?$]], [[^\.\./?$]]
 local WITHOUT_VALUE = "^-[ditP]+$|^-[dit]*[vep].|^--(?:rm|detach|init|interactive|tty|privileged|read-only|publish-all)$|^--[a-z-]+="
+
+local BASE_IMAGE = "^(?:debian|ubuntu|alpine|busybox|node|python|openjdk|eclipse-temurin)(?::|$)"
+-- These settings prepare the first start, or choose where the data is kept.
+local PREPARES = "(?:^|_)(?:AUTO_?(?:CREATE|INIT|MIGRAT[A-Z]*|SETUP)|(?:RUN_|DB_)?MIGRAT(?:E|IONS?)(?:_ON_START(?:UP)?)?|DEFAULTS|"
+  .. "(?:INIT|CREATE)_?(?:DB|DATABASE|SCHEMA|TABLES|DIRS)|(?:DB|DATABASE)_INIT)$"
+local STORE = "(?:STORAGE|STORE|DB|DATABASE)(?:_?(?:TYPE|DRIVER|BACKEND|ENGINE|DIALECT|CLIENT|CONNECTION|PROVIDER))?$"
+local LOCAL_STORE = "^(?:sqlite3?|bolt(?:db)?|files?|filesystem|fs|disk|local)$"
+local NOT_FOR_PRODUCTION = "(?:^|_)(?:NO|SKIP|DISABLED?|DEMO|DEV|DEBUG|TEST|SEED|FORCE|RESET|USERS?|ACCOUNTS?|ADMIN|AUTH|LOGIN|"
+  .. "OIDC|LDAP|SSO)_"
 
 local function compact(name)
   return (text.name(name):gsub("%-", ""))
@@ -119,6 +129,18 @@ local function file_name(path)
   return path:match("[^/]*$")
 end
 
+-- True for a service that downloads a release of the project, or whose port and variables are those of its image.
+local function runs_release(m, service)
+  local command = (data.flatten(service, "command") .. data.flatten(service, "entrypoint")):lower()
+  local example, own = new_example(), 0
+  add_port(m, example, data.texts(service, "ports")[1])
+  for _ in re.each(data.flatten(service, "environment"), "^=?" .. keys.own_prefixes(m)) do
+    own = own + 1
+  end
+  return m.is_top and not data.get(service, "build") and example.port and (own > 1 and m.image and m.image.ports:has(example.port)
+    or re.has(data.text(service, "image"), BASE_IMAGE) and re.has(command, "https://[^ ]*" .. m.project.id))
+end
+
 -- A fragment that is not valid YAML is no fault of the project, and has no services.
 local function read_compose(m, source, found, top)
   local model = host.parse_yaml(source)
@@ -126,7 +148,7 @@ local function read_compose(m, source, found, top)
     local context = data.text(service, "build") or data.text(service, "build", "context")
     local dockerfile = data.text(service, "build", "dockerfile")
     local has_other_dockerfile = dockerfile and m.dockerfile and file_name(dockerfile) ~= file_name(m.dockerfile)
-    if re.has(context, top) and not has_other_dockerfile or is_own_image(m, data.text(service, "image")) then
+    if re.has(context, top) and not has_other_dockerfile or is_own_image(m, data.text(service, "image")) or runs_release(m, service) then
       local example = read_service(m, service)
       if example then
         found[#found + 1], example.servers = example, compose_databases.declare(model)
@@ -171,6 +193,10 @@ function examples.read(m)
     read_compose(m, not re.has(path, "test|dev|debug|local|ci[.]") and m:read(path) or "", found,
       not path:find("/") and HERE or has_other_image and ABOVE or HERE .. "|" .. ABOVE)
   end
+  -- A file among the samples may build anything, so only the project's image counts.
+  for _, path in ipairs(not m.declared and m:list(SAMPLE_DIRS .. COMPOSE_NAMES) or {}) do
+    read_compose(m, not re.has(path, "test|dev|debug|local|ci[.]") and m:read(path) or "", found, "^$")
+  end
   for _, path in ipairs(is_only_program(m) and not m.declared and m:list(m.top .. COMPOSE_NAMES) or {}) do
     read_compose(m, not re.has(path, "test|dev|debug|local|ci[.]") and m:read(path) or "", found, "^$")
   end
@@ -181,6 +207,11 @@ end
 local function find_server(example, name)
   local server = example.servers[name]
   local program, address = re.match(data.flatten(example.variables), [[=(postgres|mysql|mariadb)[\w+]*://.*@([\w.-]+)]])
+  if not program then -- The drivers for Go also take addresses that are not URLs.
+    local pairs_form = re.match(data.flatten(example.variables), [[^.*\bdbname=.*]])
+    address = re.match(pairs_form, [[\bhost=([\w.-]+)]]) or re.match(data.flatten(example.variables), [[@tcp\(([\w.-]+)]])
+    program = address and (pairs_form and "postgres" or "mysql")
+  end
   if not server and program and name == "db" then
     server = { host = address, program = program, version = databases.PROGRAMS[program].version }
   end
@@ -227,17 +258,39 @@ local function follow_arguments(m, arguments)
   end
 end
 
--- The values of an example suit only its author's machine, so the user gets the names and decides. Only the address
--- to listen on is known.
+-- Without these settings, the first start may fail or the data may be lost. Later examples may show other stores.
+local function copy_first_settings(m)
+  for at, example in ipairs(m.examples) do
+    for name, value in data.entries(example.variables) do
+      local is_store = at == 1 and re.has(name, STORE) and re.has(value:lower(), LOCAL_STORE)
+        and not (m.project.declared_databases.db and re.has(name, "DB|DATABASE"))
+      if (is_store or re.has(name, PREPARES) and re.has(value:lower(), "^(?:true|yes|on|1)$")) and not re.has(name, NOT_FOR_PRODUCTION)
+        and not keys.is_foreign(name) and not m.env[name] and not m.image.env[name] then
+        m:provide(name, value)
+        m:why("The documentation runs its image with %s=%s.", name, value)
+      end
+    end
+  end
+end
+
+-- Most values of an example suit only its author's machine, so the user gets the names and decides. Only the address
+-- to listen on and the settings for the first start are copied.
 function examples.name_settings(m)
   local example = not m.declared and not m.process and m.examples[1]
   for name, value in data.entries(example and example.variables) do
     m:provide(name, name:find("PORT$") and value == m.port and not m.image.env[name] and value or nil)
     m:provide(name, re.has(name, "(?:HOST|ADDR|ADDRESS|BIND|LISTEN|IP)$") and re.match(value, [[^0\.0\.0\.0(?::\d+)?$]]) or nil)
+    if re.has(name, "(?:^|_)(?:CREATE|INIT|INITIAL)_(?:SUPERUSER|ADMIN)$") and re.has(value, "^[^:/]+:[^:/]+$") then
+      m.required:add(name)
+      m:add_step("%s creates the first account, and has the form %s:PASSWORD", name, value:find("@.*:") and "EMAIL" or "USER")
+    end
     local is_login = re.has(name,
       "^(?:" .. text.variable(m.project.id) .. "_CREDENTIALS|(?:[A-Z]+_)?(?:ADMIN|APP|AUTH|LOGIN|WEB|UI)_PASS(?:WORD)?)$")
     m.required:add(is_login and value ~= "" and not keys.is_foreign(name) and name or nil)
     m.mentioned:add(not re.has(name, "^(?:TZ|P?[UG]ID)$") and name or nil)
+  end
+  if example then
+    copy_first_settings(m)
   end
   if example and example.arguments and m.image.entrypoint ~= "" and m.image.command == "" then
     follow_arguments(m, text.trim(example.arguments:gsub("%c", " ")))

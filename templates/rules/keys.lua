@@ -16,6 +16,16 @@ local FOREIGN = "client|consumer|oauth|oidc|openid|webhook|[ck]aptcha|turnstile|
 keys.KEY_NAME = "SECRET(?:_?(?:KEY|STRING|PHRASE|TOKEN))?(?:_BASE)?$|(?:JWT|SESSION|COOKIE|SIGN|SIGNING|SYMMETRIC|TOKEN|CSRF|HASH)_?KEY$|"
   .. "FERNET_KEY$|_SALT$"
 
+-- Returns a pattern for the names with which the application's variables may begin: that of the project, and the
+-- owner and the name of its Go module.
+function keys.own_prefixes(m)
+  local names = Set.new(text.variable(m.project.id), (text.variable(m.project.id):gsub("_", "")))
+  for part in (m.go and m.go.import_path or ""):gmatch("/(%a%w%w%w+)") do
+    names:add(part:upper())
+  end
+  return "(?:" .. table.concat(names, "|") .. ")"
+end
+
 -- A variable such as SESSION_KEY may also hold the name of an entry in a session or of a cookie.
 keys.ENTRY_NAME = "^(?:.*_)?(?:SESSION|COOKIE|TOKEN|CSRF|HASH)_?KEY$"
 
@@ -40,6 +50,9 @@ end
 -- True if only the application itself uses the value of this variable, so that any random value works. A key of which
 -- the repository has a value is the application's own, unless its name says otherwise.
 function keys.is_own_key(m, name)
+  if re.has(name, "^" .. keys.own_prefixes(m) .. "_?(?:SALT|SECRET|(?:SECRET|JWT|SESSION)_?(?:KEY|SECRET))$") then
+    return true
+  end
   local project, is_known = text.variable(m.project.id), true
   for word in name:gmatch("[^_]+") do
     local is_project = #word > 2 and project:gsub("_", ""):find(word, 1, true) or #word <= 3 and word:sub(1, 1) == project:sub(1, 1)
@@ -143,7 +156,8 @@ function keys.replace_own_keys(m)
     m.required:add(re.match(name, "^(?:" .. text.variable(m.project.id) .. "_)?(?:USERNAME|PASSWORD)$"))
   end
   -- A password with the project's name is its only login. Without one, nobody can sign in, or everybody.
-  for prefix in re.each(candidates:lines(), "^(" .. text.variable(m.project.id) .. "_(?:USER_|ADMIN_)?)PASSWORD$") do
+  local account = "_(?:(?:SYSTEM_|SUPER_?)?(?:USER|ADMIN)_)?"
+  for prefix in re.each(candidates:lines(), "^(" .. text.variable(m.project.id) .. account .. ")PASSWORD$") do
     for _, name in ipairs(m.kind ~= "image" and { prefix .. "USERNAME", prefix .. "EMAIL", prefix .. "PASSWORD" } or {}) do
       m.required:add(candidates:has(name) and not re.has(name:find("PASSWORD$") and "" or m.defaults[name], ".") and name or nil)
     end

@@ -230,6 +230,7 @@ local function list_unknown_variables(m)
     end
   end
   documents.name_hashes(m)
+  documents.follow_https(m)
   -- Without env_file, only Compose itself reads that file.
   local listed = Set.new():extend(data.keys(m.kind ~= "image" and shell.read_variables(m:read(".env")))):extend(data.keys(m.example))
   m.mentioned:extend(listed:map(function(name) return (not m.declared or m.declared.has_env_file or m.named:has(name)) and name or nil end))

@@ -104,7 +104,8 @@ end
 -- True if a variable stands for the project's public host name, and `value` only holds its place.
 function variables.is_own_host(m, name, value)
   return re.has(name, own_prefix(m) .. "(?:" .. variables.HOST_NAMES .. ")$") and name ~= "HOSTNAME" -- That is the address to listen on.
-    and not value:find("/") and variables.is_placeholder_host(value)
+    and not value:find("/")
+    and (variables.is_placeholder_host(value) or name:find("DOMAIN") and re.has(value, [[^\.?(?:localhost|127\.0\.0\.1)(?::\d+)?$]]))
 end
 
 -- True if a variable stands for the application's own address, and `value` only holds its place. Without a value,

@@ -266,6 +266,55 @@ def an_internal_server_is_the_last_to_get_the_route() -> None:
         equal([name for name, service in services.items() if service.get("route")], [public])
 
 
+def a_service_that_downloads_a_release_is_an_example() -> None:
+    project = composed("""  sql: {image: "postgres:16"}
+  web:
+    image: debian
+    command: sh -c "wget https://example.com/shop-amd64 && ./shop-amd64"
+    ports: ["80:8000"]
+    environment: {SHOPDB: host=sql user=a password=b dbname=c sslmode=require, SHOPDBTYPE: postgresql, SHOPSALT: abc}
+""", **{"package.json": '{"dependencies": {"pg": "8"}}', "help.js": 'const sample = "postgres://a:b@localhost/c";\n'})
+    check(env(project)["SHOPDB"].endswith("password=${secret:db-password} dbname=app sslmode=disable"), project.text)
+    equal([env(project).get(name) for name in ("SHOPDBTYPE", "SHOPSALT")], ["postgresql", "secret:shop/shopsalt"])
+    check("DATABASE_URL" not in project.text, project.text)
+
+
+def an_address_that_is_no_url_gets_a_database() -> None:
+    project = documented("docker run -e 'LINK=a:b@tcp(sql:3306)/c' o/shop\n")
+    equal(env(project)["LINK"], "app:${secret:db-password}@tcp(db:3306)/app")
+
+
+def only_the_settings_for_the_first_start_are_copied() -> None:
+    sample = "services: {a: {image: o/shop, environment: [AUTO_MIGRATE=1, DEBUG=1, USER_AUTO_CREATE=1, AUTH=none]}}"
+    project = documented("docker run -e STORAGE_DRIVER=fs o/shop\n", **{"examples/compose.yaml": sample})
+    equal({name: str(value) for name, value in env(project).items()}, {"STORAGE_DRIVER": "fs", "AUTO_MIGRATE": "1"})
+
+
+def the_first_account_of_an_example_is_required() -> None:
+    documented("docker run -e CREATE_ADMIN=a@b.org:c o/shop\n").reports("required variable CREATE_ADMIN", "EMAIL:PASSWORD")
+    composed("  shop: {build: ., environment: [SHOP_SUPERUSER_PASSWORD=]}\n").reports("required variable SHOP_SUPERUSER_PASSWORD")
+
+
+def a_local_domain_becomes_the_public_one() -> None:
+    equal(env(composed("  shop: {build: ., environment: [APP_DOMAIN=.localhost]}\n")), {"APP_DOMAIN": "shop.example.com"})
+
+
+def comments_say_what_is_required() -> None:
+    project = documented("| Name | Use |\n|---|---|\n| `SHOP_A`, `SHOP_B` | Required. Two names |\n", **{
+        "package.json": "{}",
+        "a.js": "f(process.env.OWNER, process.env.RELAY);\nfunction g() {\n  if (!process.env.MAP_ID) throw 1;\n}\n",
+        ".env.example": "# The owner (required)\nOWNER=\n# Required for mail\nRELAY=\n# Optional\nMAP_ID=\n"
+                        "PASSJWT= # secrets.token_hex(32)\n"})
+    equal(set(env(project)), {"SHOP_A", "SHOP_B", "OWNER", "PASSJWT"})
+
+
+def a_switch_for_https_is_turned_on() -> None:
+    project = composed("  shop: {build: ., environment: [PROD=false, COOKIE_SECURE=false, TLS=false]}\n",
+                       **{"README.md": "PROD is true behind HTTPS.\nTLS is true for HTTPS.\n"})
+    equal([str(env(project)[name]).lower() for name in ("PROD", "COOKIE_SECURE", "TLS")], ["true", "false", "false"])
+    project.reports("COOKIE_SECURE of shop is false")
+
+
 if __name__ == "__main__":
     with HOME:
         sys.exit(run_cases([
@@ -305,4 +354,11 @@ if __name__ == "__main__":
             a_key_that_is_used_as_bytes_has_32_characters,
             a_required_address_may_be_that_of_another_server,
             an_internal_server_is_the_last_to_get_the_route,
-            a_copied_binary_with_cgo_is_static]))
+            a_copied_binary_with_cgo_is_static,
+            a_service_that_downloads_a_release_is_an_example,
+            an_address_that_is_no_url_gets_a_database,
+            only_the_settings_for_the_first_start_are_copied,
+            the_first_account_of_an_example_is_required,
+            a_local_domain_becomes_the_public_one,
+            comments_say_what_is_required,
+            a_switch_for_https_is_turned_on]))
