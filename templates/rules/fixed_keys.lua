@@ -1,4 +1,5 @@
 -- Finds the signing keys that are literals in a server's code or settings, and asks the user to replace each of them.
+local data = require("data")
 local keys = require("keys")
 local places = require("places")
 local re = require("re")
@@ -34,10 +35,48 @@ local function is_default_of_variable(m, place, variable)
     and re.has(place.nearby, [[\bif\b]])
 end
 
+-- True if the first quote of the literal ends another string, or is inside one, as in code that writes code or SQL.
+local function is_in_string(place)
+  local quote
+  for sign in place.line:sub(1, place.line:find(place.code, 1, true) - 1):gsub("\\.", ""):gmatch("[\"'`]") do
+    quote = not quote and sign or quote ~= sign and quote or nil
+  end
+  return quote ~= nil
+end
+
+-- True for Django's settings for development, if the server of an image loads other settings.
+local function is_unused_settings(m, place)
+  local name = m.image and re.match(place.path, [[settings/(dev|development|local)\.py$]])
+  local loaded = name and (m.image.env.DJANGO_SETTINGS_MODULE
+    or re.match(m:read_all("{,*/,*/*/}wsgi.py"), [=[DJANGO_SETTINGS_MODULE["'], *["']([\w.]+)]=]))
+  return loaded and not re.has(loaded .. "\n" .. m.image.text .. data.flatten(m.env), [[settings\.]] .. name)
+    and not re.has(m.source, [[\.]] .. name .. " import")
+end
+
+-- A constant that is only compared recognizes a published key, so that check would fail if the user replaced it.
+local function is_only_compared(m, name)
+  local word, is_compared = [[\b]] .. name .. [[\b]], false
+  for _, use in ipairs(re.has(name:lower(), "default|example|sample|insecure|placeholder") and places.find(m, word) or {}) do
+    if re.has(use.line, "[=!]= *" .. word .. "|" .. word .. " *[=!]=") then
+      is_compared = true
+    elseif not re.has(use.line, word .. ASSIGNS .. LITERAL) then
+      return false
+    end
+  end
+  return is_compared
+end
+
+-- Another party issues a secret together with an ID or a key, such as SEARCH_SECRET with SEARCH_KEY.
+local function is_issued(place, variable)
+  local prefix = variable:match("^(.+)_SECRET$")
+  return prefix and not re.has(prefix, "JWT|SESSION|COOKIE|TOKEN|CSRF|AUTH|SIGN|^APP$")
+    and re.has(place.nearby:upper():gsub("_", ""), [[\b]] .. prefix:gsub("_", "") .. [[(?:KEY|ID)\b]])
+end
+
 local function ask(m, place, variable, chosen)
   local value = place.code:gsub("^b?[\"'`]", ""):gsub("[\"'`]$", "")
   local is_operand = re.has(place.line, re.quote(place.code) .. [[(?:\.format\(| +(?:not )?in | *[=!]=)]])
-  if re.has(value, NO_KEY) or keys.is_foreign(variable .. " " .. place.path) or is_operand
+  if re.has(value, NO_KEY) or keys.is_foreign(variable .. " " .. place.path) or is_operand or is_in_string(place)
     or not value:find("[ -~]") then -- A value without ASCII is a word or a symbol for people.
     return
   end
@@ -74,6 +113,9 @@ local function variable_for(m, place, name)
   local is_overridden = m.kind == "django" and variable == "SECRET_KEY" or m.spring and place.path:find("src/main/resources/")
   -- Such a name may also be that of an entry in a session, or of a variable.
   local is_name = re.has(variable, keys.ENTRY_NAME .. "|ENV") and not re.has(place.nearby, "[sS]tore|[sS]ign")
+    or re.has(variable, keys.ENTRY_NAME)
+      and re.has(m.source, [=[(?:[sS]ession|SESSION|[cC]ookies)(?:\[|\.(?:get|pop|set|[gs]etAttribute)\()(?:\w+[.:]+)?]=]
+        .. name .. "[],)]")
     or keys.is_entry_name(variable, place.code:sub(2, -2))
     or re.has(place.code, "^.[A-Z_]+_" .. variable:match("[^_]*$") .. ".$") and re.has(place.path:lower() .. place.nearby, "env|ENV")
   if is_key and place.extension == "py" and re.has(place.line, [[^ +\w+: ]]) and m.named:has(variable)
@@ -81,6 +123,8 @@ local function variable_for(m, place, name)
     keys.generate(m, variable) -- The variable overrides this field of Pydantic's settings.
     return nil
   elseif not is_key or is_overridden or is_name or is_default_of_variable(m, place, variable) or is_in_table_of_names(place)
+    or re.has(place.nearby, [[\bif (?:!\w*\.?(?:[dD]emo|[dD]ev)|[^!]*== *"prod\w*") *\{\n *]] .. name .. [[ = [\w.]+$]])
+    or is_issued(place, variable) or is_unused_settings(m, place) or is_only_compared(m, name)
     or re.has(place.nearby:lower(), "(?:client|consumer|app|access_?key)_?id|consumer_?key|captcha") and not re.has(variable,
       "_KEY|SESSION|JWT") then
     return nil
@@ -91,7 +135,7 @@ end
 function fixed_keys.apply(m)
   local chosen, seen = {}, {}
   local function ask_once(place, variable)
-    if variable and not seen[place.name] and not re.has(m:read(m.top .. place.path), "^// Code generated .* DO NOT EDIT") then
+    if variable and not seen[place.name] and not re.has(m:read(m.top .. place.path), [[^// Code generated (?:.*\n//)?.* DO NOT EDIT]]) then
       seen[place.name] = true
       ask(m, place, variable, chosen)
     end
@@ -100,7 +144,7 @@ function fixed_keys.apply(m)
   for _, place in ipairs(places.find(m, NAME .. ASSIGNS .. BYTES .. LITERAL)) do
     for before, name, literal in re.each(place.line, [=[([\w.]*[[(] *["'])?\b(]=] .. NAME .. ")" .. ASSIGNS .. BYTES .. LITERAL) do
       place.code = literal
-      local is_argument = re.has(place.line, name .. "[\"'], *b?[\"']") and not re.has(before, "[dD]efine|[dD]efault|[sS]et")
+      local is_argument = re.has(place.line, name .. "[\"'], *b?[\"']") and not re.has(before, "[dD]efine|[dD]efault|(?:^|[._])set|Set")
       ask_once(place, not is_argument and variable_for(m, place, name) or nil)
     end
   end

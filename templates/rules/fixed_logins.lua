@@ -61,6 +61,7 @@ local function find_addresses(m, server)
   for _, place in ipairs(places.find(m, "(" .. places.literal(start .. [=[[^"'`]]=]) .. [[|\b]] .. server.schemes .. [[://[^ "'`]+$)]])) do
     local is_default = server.is_connected and (re.has(place.nearby, places.READS_VARIABLE) or not place.is_code or place.extension ~= "js")
     local is_template = re.has(place.code, [[%[sdv]|\{]]) and (server.is_connected or not place.expression or place.extension == "go")
+      or place.extension == "py" and re.has(place.code, [[^["'].*\{]]) and not place.line:find(".format(", 1, true)
     local is_in_message = re.has(place.line, [["\w+ \w+ [^"]*]] .. re.quote(place.code) .. [[[^"]*"]]) and place.code:find("^'")
     found[#found + 1] = not is_default and not is_template and not is_in_message and place or nil
   end

@@ -28,6 +28,7 @@ local NOT_THE_SERVER = table.concat({
   [=[(?:^|[/_.-])(?:lock|min|i18n|messages|package|composer|swagger|openapi|postman)[/_.-]]=],
   [=[[/_.-](?:example|sample|dist)\.\w+$|^(?:examples?|samples?)[/_.-]]=],
   [[(?:^|/)_?(?:docs?|k8s|keycloak|kubernetes|helm|charts|i18n|l10n|langs?|languages?|locales?|translations?|v?env|third_?party)/]],
+  [[(?:^|/)native-(?:agent|image)/]], -- the input of GraalVM's build
   [[(?:^|/)(?:static|public|assets)/.*\.(?:js|json)$]],
 }, "|")
 
@@ -37,9 +38,12 @@ function places.literal(content)
 end
 
 local function read_lines(m, path)
-  local lines = {}
+  local lines, has_blocks, is_in_comment = {}, re.has(path, [[\.(?:[cm]?js|ts|go|php|rs|java|kt|cs)$]]), false
   for line in (host.read(m.dir .. path) .. "\n"):gmatch("([^\n]*)\n") do
-    lines[#lines + 1] = #line <= LINE_MAX and not line:find("^%s*[#*;]") and not line:find("^%s*/[/*]") and line:gsub("%c", " ") or ""
+    local is_comment = is_in_comment or has_blocks and line:find("^%s*/%*")
+    is_in_comment = is_comment and not line:find("*/", 1, true)
+    is_comment = is_comment or line:find("^%s*[#*;]") or line:find("^%s*/[/*]")
+    lines[#lines + 1] = #line <= LINE_MAX and not is_comment and line:gsub("%c", " ") or ""
   end
   return lines
 end
