@@ -1,19 +1,49 @@
 #!/bin/sh
-# prepare.sh [--unpack] JAR_DIRECTORY CLASS_DIRECTORY [DIRECTORY]: copies or unpacks the newest executable JAR into
+# prepare.sh [--unpack|--classes] JAR_DIRECTORY CLASS_DIRECTORY [DIRECTORY]: copies or unpacks the newest executable JAR into
 # DIRECTORY, by default .flotilla/build. If JAR_DIRECTORY is "-", there is no JAR. Run by flotilla deploy.
+# With --classes, it takes the classes and JAR_DIRECTORY/dependency in place of a JAR.
 # If the project needs a newer Java than the 17 of Debian 12, the release also gets a runtime from this machine's JDK.
 # So does a project that is built with an older JDK, because its libraries may fail on the Java of the nodes.
 set -eu
-unpack=false
-if [ "$1" = --unpack ]; then
-    unpack=true
+mode=
+case $1 in --*)
+    mode=$1
     shift
-fi
+esac
 build=${3:-.flotilla/build}
 
+module=${1%target}
+resources=${module%build/libs}src/main/resources
+
+# The argument is a JAR or a directory of classes.
+reject_local_settings() {
+    git ls-files --others --ignored --exclude-standard "$resources" 2>/dev/null | grep -v "^$resources/static/" |
+        grep -E '\.(properties|ya?ml|env|key|pem|p12|pfx|jks)$|secret|credential' | while read -r file; do
+        if [ -e "$1/${file#"$resources"/}" ] || grep -qsF "classes/${file#"$resources"/}" "$1"; then
+            echo "$1 contains $file, which git ignores and which may hold secrets." >&2
+            echo "Move the file to config/, where Spring Boot finds local settings, and run your build's clean task." >&2
+            echo "Pass secrets to the service with flotilla secret set." >&2
+            exit 1
+        fi
+    done
+}
+
+# A JAR lacks these pages, and Spring Boot looks for them in the working directory.
+copy_pages() {
+    if [ -d "${resources%resources}webapp" ]; then
+        mkdir -p "$build/src/main"
+        cp -R "${resources%resources}webapp" "$build/src/main"
+    fi
+}
+
+copy_classes() {
+    reject_local_settings "$2"
+    cp -R "$2" "$build/app"
+    mv "$1/dependency" "$build/lib" # Maven would leave the old version of a library beside the new one.
+    copy_pages
+}
+
 copy_jar() {
-    module=${1%target}
-    resources=${module%build/libs}src/main/resources
     jar=
     for file in "$1"/*.jar "$1"/*.war; do
         if grep -qs org/springframework/boot/loader "$file" && { [ -z "$jar" ] || [ "$file" -nt "$jar" ]; }; then
@@ -24,22 +54,10 @@ copy_jar() {
         echo "There is no executable JAR in $1. Add Spring Boot's plugin to the build, or correct \"prepare\" in flotilla.yaml." >&2
         exit 1
     fi
-    git ls-files --others --ignored --exclude-standard "$resources" 2>/dev/null | grep -v "^$resources/static/" |
-        grep -E '\.(properties|ya?ml|env|key|pem|p12|pfx|jks)$|secret|credential' | while read -r file; do
-        if grep -qF "classes/${file#"$resources"/}" "$jar"; then
-            echo "$jar contains $file, which git ignores and which may hold secrets." >&2
-            echo "Move the file to config/, where Spring Boot finds local settings, and run your build's clean task." >&2
-            echo "Pass secrets to the service with flotilla secret set." >&2
-            exit 1
-        fi
-    done
+    reject_local_settings "$jar"
     cp "$jar" "$build/app.jar"
-    # A JAR lacks these pages, and Spring Boot looks for them in the working directory.
-    if [ -d "${resources%resources}webapp" ] && [ "${jar##*.}" = jar ]; then
-        mkdir -p "$build/src/main"
-        cp -R "${resources%resources}webapp" "$build/src/main"
-    fi
-    if $unpack; then
+    [ "${jar##*.}" != jar ] || copy_pages
+    if [ "$mode" = --unpack ]; then
         mkdir "$build/app"
         (cd "$build/app" && "${JAVA_HOME:+$JAVA_HOME/bin/}jar" -xf ../app.jar)
         rm "$build/app.jar"
@@ -49,7 +67,11 @@ copy_jar() {
 
 rm -rf "$build"
 mkdir -p "$build"
-[ "$1" = - ] || copy_jar "$1"
+if [ "$mode" = --classes ]; then
+    copy_classes "$1" "$2"
+elif [ "$1" != - ]; then
+    copy_jar "$1"
+fi
 cp .flotilla/java.sh "$build"
 for helper in first-start.sh keep.sh logback-console.xml; do
     [ ! -e .flotilla/$helper ] || cp .flotilla/$helper "$build"

@@ -191,7 +191,9 @@ local function describe_jar(m)
     m.command = ("java %s -jar %s/*%s.jar"):format(ADDRESS, jars, suffix)
     m.include:add(jars .. "/*.jar")
     m.ignore:add("original-*.jar", "*-sources.jar", "*-javadoc.jar")
-    m:add_step("Check that the build makes an executable JAR")
+    if not re.has(pom, [[\.transformer\..*mainClass=]]) or re.has(pom, "shadedArtifactAttached=true") then
+      m:add_step("Check that the build makes an executable JAR")
+    end
   end
   if m.java.tool == "Gradle" then
     m.ignore = Set.new(".gradle", "*-plain.jar")
@@ -222,9 +224,21 @@ local function makes_war(m)
   return data.text(m.pom, "packaging") == "war" or re.has(m.gradle, [=[(?:\bid|\bplugin:)[ (]*["']war["']|^[ \t]*war$]=])
 end
 
--- True if a Maven build names the main class of a JAR itself, and lacks the plugin whose JAR the preset "spring" needs.
-local function packages_spring_itself(m)
-  return not re.has(m.java.build_files, "spring-boot-maven-plugin") and re.has(data.flatten(m.pom), [[\.manifest\.mainClass=]])
+-- Without Spring Boot's plugin, a Maven build makes a JAR that may lack the dependencies, or expect them beside it.
+local function complete_spring_build(m)
+  if m.java.tool ~= "Maven" or re.has(m.java.build_files, "spring-boot-maven-plugin") then
+    return
+  end
+  local declared = re.match(data.flatten(m.pom), [[\.mainClass=([A-Za-z_][\w.]*)$]])
+  if data.text(m.pom, "parent", "artifactId") == "spring-boot-starter-parent" and not (m.member_of or m.is_parent or declared) then
+    m.group.tasks:add("spring-boot:repackage")
+  elseif makes_war(m) then
+    m.problem = declared and not m.command and WAR_PROBLEM or nil
+  else
+    m.java.main_class = declared
+    m.group.tasks:add(declared and not m.command
+      and "dependency:copy-dependencies -DincludeScope=runtime -DexcludeArtifactIds=spring-boot-devtools" or nil)
+  end
 end
 
 local function describe_without_framework(m, main_file)
@@ -255,18 +269,10 @@ local function detect_application(m)
   local is_spring_library = m.member_of and re.has(m.parent_builds, "spring(?:framework)?.boot")
     and not re.has(data.flatten(m.pom), "spring-boot-maven-plugin|shade|assembly")
     and not re.has(m.gradle, "spring(?:framework)?.boot|application")
-  if spring_file and packages_spring_itself(m) and not m.command then
-    m.spring = {}
-    m.problem = "the build makes a JAR without Spring Boot's plugin, so flotilla init does not know how to start it. Add that "
-      .. 'plugin or a Dockerfile, or name the command in a Procfile, as "web: COMMAND".'
-  elseif spring_file and packages_spring_itself(m) then
-    describe_jar(m)
-  elseif spring_file then
+  if spring_file then
     m.spring = {}
     m:why("%s starts Spring Boot.", spring_file)
-    local lacks_plugin = data.text(m.pom, "parent", "artifactId") == "spring-boot-starter-parent" and not m.member_of and not m.is_parent
-      and not re.has(m.java.build_files, "spring-boot-maven-plugin")
-    m.group.tasks:add(lacks_plugin and "spring-boot:repackage" or nil)
+    complete_spring_build(m)
   elseif re.has(m.libraries, "quarkus") and not m.is_parent then
     describe_quarkus(m)
   elseif makes_war(m) and not (m.is_top or m.is_parent or main_file) then
@@ -316,6 +322,12 @@ local function add_runtime(m)
 
   for _, place in ipairs(places.find(m, [[(?:\.start|\bport|\bInetSocketAddress|\bnew Server|\.listen)\((\d{2,5})\)]])) do
     places.ask_to_replace(m, place, 'Integer.parseInt(System.getenv("PORT"))')
+  end
+  -- A build may assemble its output in a directory that Git ignores.
+  for paths in re.each(m.has_procfile and m.command or nil, [[ (?:-cp|-classpath|--class-path|-jar) +["']?([^ "']+)]]) do
+    for dir in re.each(paths, [[(?:^|:)(?:\./)?(\w[\w.-]*)(?:/|:|$)]]) do
+      m.include:add(dir)
+    end
   end
   m.helpers:add("java")
   m.bundle:add(("sh .flotilla/prepare.sh - %s%s %s%s"):format(m.dir, m.java.classes, m.dir, runtime))

@@ -33,17 +33,26 @@ end
 
 -- The release has only the JAR, unless a command of the Procfile needs other files.
 local function describe_release(m)
-  local own, jars = m.spring, m.java.jars
+  local own, jars, main_class = m.spring, m.java.jars, m.java.main_class
   local subfolder = not m.is_top and "/" .. text.name(m.path) or m.is_parent and "/top" or ""
   local opens_file = m:find(SOURCES, [[[rR]esource(?:Utils|\([^)]*\))?\.getFile\(|]]
     .. [[(?:getResource|ResourceUtils\.getURL)\("[^"]*"\)\.getPath\(]])
   m.upload, own.launch = ".flotilla/build" .. subfolder, opens_file and "-cp app $(cat main-class)" or "-jar app.jar"
-  if opens_file then
+  if main_class and not m.command then
+    own.launch = "-cp 'app:lib/*' " .. main_class
+    m:why("The build lacks Spring Boot's plugin, so %s runs from its classes and dependencies.", main_class)
+  elseif opens_file then
     m:why("%s opens a resource as a file, so the JAR is unpacked.", opens_file)
   end
-  if (m.command and not re.has(m.command, JAR_COMMAND)) or (m.release and not re.has(m.release, JAR_COMMAND)) then
+  if m.command and (main_class or not re.has(m.command, JAR_COMMAND)) or (m.release and not re.has(m.release, JAR_COMMAND)) then
     m.kind, m.upload = "plain", m.path
-    m.command = m.command or ("java -Dserver.address=$HOST -Dserver.port=$PORT -jar %s/*.jar"):format(jars)
+    m.command = m.command or main_class and "java -cp 'target/classes:target/dependency/*' " .. main_class
+      or ("java -jar %s/*.jar"):format(jars)
+    if not m.is_worker and not re.has(m.command, [[\$\{?PORT\b]]) then
+      m.command = m.command:find("^java ") and "java -Dserver.address=$HOST -Dserver.port=$PORT" .. m.command:sub(#"java ")
+        or "export SERVER_ADDRESS=$HOST SERVER_PORT=$PORT && " .. m.command
+      m.command = re.replace(m.command, [[(server\.port=)\d+]], "%1$PORT")
+    end
     m.include:add(jars)
     if m.java.tool == "Gradle" then
       m.include:add("build/classes", "build/resources")
@@ -52,7 +61,8 @@ local function describe_release(m)
     return
   end
   m.helpers:add("spring")
-  m.bundle:add(("sh .flotilla/prepare.sh%s %s%s %s%s%s"):format(opens_file and " --unpack" or "", m.dir, jars, m.dir,
+  local option = main_class and " --classes" or opens_file and " --unpack" or ""
+  m.bundle:add(("sh .flotilla/prepare.sh%s %s%s %s%s%s"):format(option, m.dir, jars, m.dir,
     m.java.classes, subfolder ~= "" and " " .. m.upload or ""))
   if m.release then
     local options, arguments = re.match(m.release, JAR_COMMAND)

@@ -205,12 +205,29 @@ def a_wrapper_that_cannot_run_is_not_used() -> None:
 
 
 def a_build_that_init_cannot_start_is_named() -> None:
-    manifest = "<build><plugins><plugin><configuration><archive><manifest><mainClass>App</mainClass></manifest></archive></configuration></plugin></plugins></build>"
-    own_jar = {**SPRING, "pom.xml": pom("spring-boot-starter-web", more=manifest)}
-    for files, reason in ((own_jar, "without Spring Boot's plugin"), ({"build.gradle": "plugins { id 'war' }"}, "a WAR file"),
-                          ({"blog/pom.xml": pom(more="<packaging>war</packaging>")}, "a WAR file")):
-        check(reason in init(files, code=1)[1], files)
-    check(service_file({**own_jar, "Procfile": "web: java -jar target/shop.jar -start"})["run"].endswith("-jar target/shop.jar -start"), "the Procfile")
+    for files in ({"build.gradle": "plugins { id 'war' }"}, {"blog/pom.xml": pom(more="<packaging>war</packaging>")}):
+        check("a WAR file" in init(files, code=1)[1], files)
+
+
+def spring_runs_without_its_plugin() -> None:
+    manifest = "<build><plugins><plugin><configuration><archive><manifest><mainClass>a.App</mainClass></manifest></archive></configuration></plugin></plugins></build>"
+    files = {**SPRING, "pom.xml": pom("spring-boot-starter-web", "mysql-connector-j", more=manifest), "target/classes/a/page.html": "",
+             "target/dependency/library.jar": "", SETTINGS: "spring.datasource.url=jdbc:mysql://localhost/a?allowMultiQueries=true"}
+    directory, report = init(files)
+    service = effective(directory)
+    check(service["run"].endswith("-Dserver.port=$PORT -cp 'app:lib/*' a.App") and "copy-dependencies" in service["prepare"][0], service)
+    check("allowMultiQueries" in service["env"]["SPRING_DATASOURCE_URL"] and "replace" not in report, report)
+    done = shell(directory, service["prepare"][1])
+    check(all((directory / service["dir"] / path).exists() for path in ("app/a/page.html", "lib/library.jar")), done)
+    service = service_file({**files, "Procfile": 'web: java -cp "release/conf:release/lib/*" a.App'})
+    check("-Dserver.port=$PORT -cp" in service["run"] and "release" in service["include"], service)
+    check(service_file({**files, "Procfile": "web: java -jar target/shop.jar -start"})["run"].endswith("-jar target/shop.jar -start"), "the Procfile")
+
+
+def a_shaded_jar_with_a_main_class_needs_no_check() -> None:
+    plugin = "<artifactId>maven-shade-plugin</artifactId><transformers><transformer><mainClass>shop.Main</mainClass></transformer></transformers>"
+    report = init({**MAIN, "pom.xml": pom(more=f"<build><plugins><plugin>{plugin}</plugin></plugins></build>")})[1]
+    check("executable JAR" not in report, report)
 
 
 def boot(version: str) -> str:
@@ -340,7 +357,8 @@ CASES = [a_service_has_the_dependencies_of_its_shared_modules, a_nacos_client_ne
          own_properties_lead_to_the_servers, directories_of_the_author_are_replaced, shared_modules_have_keys_settings_and_tables,
          a_war_file_gets_tomcat, quarkus_keeps_its_embedded_database, the_manual_of_a_server_is_not_deployed,
          links_and_cookies_suit_the_public_site, a_word_within_the_name_of_a_directory_does_not_count, a_second_data_source_is_left_alone,
-         only_whole_names_of_profiles_are_replaced, uploads_among_the_pages_of_a_war_file_are_named]
+         only_whole_names_of_profiles_are_replaced, uploads_among_the_pages_of_a_war_file_are_named, spring_runs_without_its_plugin,
+         a_shaded_jar_with_a_main_class_needs_no_check]
 
 if __name__ == "__main__":
     with tempfile.TemporaryDirectory() as HOME:
