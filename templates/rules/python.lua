@@ -3,6 +3,7 @@ local data = require("data")
 local databases = require("databases")
 local django = require("django")
 local modules = require("modules")
+local python_calls = require("python_calls")
 local re = require("re")
 local Set = require("set")
 local text = require("text")
@@ -27,6 +28,8 @@ local DOCUMENTS = "{,../,docs/}{README,readme,INSTALL,install,installation}.{md,
 local CREATES_ACCOUNT = "(?:create|add|make|new|init)[_-]?(?:super|admin[_-]?)?(?:user|admin)|users?[ _-]?(?:add|create)"
 local DOCUMENTED_COMMAND = [[(?:\./)?([\w/-]+(?:\.py)?) +(]] .. CREATES_ACCOUNT .. "|setup|init)( [^`]*|`|$)"
 local FLASK_COMMAND = [=[\bcli\.command\((?:["']([\w-]+)["'])?.*\n((?:[ \t]*[@)"'].*\n)*)[ \t]*def (\w+)]=]
+local MAIN_BLOCK = [[^if __name__ *==.*\n((?:[ \t].*\n)*)]]
+local UNKNOWN_COMMAND = 'Name its command in a Procfile, as "web: COMMAND".'
 local DRIVERS = "psycopg|asyncpg|pg8000|mysql"
 local ORM = "sql(?:alchemy|model)"
 
@@ -262,12 +265,60 @@ local function call_script(module, entry)
   return ('python3 -c "import sys, %s as m; sys.exit(m.%s())"'):format(module, entry)
 end
 
+-- Returns the first console script whose module the repository has, and for which `accepts` is true.
+local function find_script(m, accepts)
+  for module, entry in re.each(read_scripts(m), [[= *["']?([\w.]+):(\w+)]]) do
+    if m:find("{,*/}" .. module:gsub("%.", "/") .. "{,/__init__}.py") and (not accepts or accepts(entry .. "()")) then
+      return module, entry
+    end
+  end
+  return nil
+end
+
+local function find_subcommand(m)
+  local name = re.match(m.source, [=[(?:add_parser|\.command)\(["'](serve|server|runserver|run|start|web|http)["']]=])
+    or re.match(m.source, [[\.command\(\)\n(?:[@ )].*\n)*def (serve|server|runserver|run|start|web|http)\(]])
+  return name and " " .. name or ""
+end
+
+-- Returns the first script that the documentation runs without arguments, and that starts a server.
+local function find_documented_program(m)
+  for path in re.each(m:read_all("{README,readme,INSTALL}.{md,rst}"), [[\bpython3? +(?:\./)?(\w[\w/-]*\.py)(?:`|$)]]) do
+    if m:find(path, SERVES) and m:find(path, [[\b(?:run_app|serve|serve_forever|listen|quickstart|(?:app|ui|uvicorn|bottle)\.run)\(]]) then
+      return path
+    end
+  end
+  return nil
+end
+
+-- A server that imports such an application would respond to every request with 404. `adds_routes` tests a piece of code.
+local function start_own_program(m, application, adds_routes)
+  local module, entry = find_script(m, adds_routes)
+  local command = module and call_script(module, entry) .. find_subcommand(m)
+  for _, path in ipairs(m:list("{*.py,*/__main__.py,src/*/__main__.py}")) do
+    local package = path:match("([%w_]+)/__main__%.py$")
+    local code = package and m:read(path) or re.match(m:read(path), MAIN_BLOCK)
+    if not command and code and m:find(path) and not re.has(path, "test|setup|seed|migrate|init_|create") and adds_routes(code) then
+      command = "python3 " .. (package and "-m " .. package or path) .. find_subcommand(m)
+    end
+  end
+  m.description, m.command, m.python.has_own_server = ("a %s project"):format(application.framework), command, true
+  m.python.packages:add(text.name(application.framework))
+  if command then
+    m:why("The application gets its routes only when its own program starts it, so that program runs.")
+  else
+    m.kind, m.problem = nil, ("the application in %s has no routes when it is imported, and flotilla init does not know which "
+      .. "program starts it. %s"):format(application.path, UNKNOWN_COMMAND)
+  end
+end
+
 local function find_program(m)
   local streamlit = m:find("{,app/,src/}{streamlit_app,app,main,Home,*}.py", "^import streamlit")
   local gradio = re.has(m.source, [[^(?:import|from) gradio\b]]) and m:find("{,app/,src/}{app,main,run,*}.py", [[\.launch\(]])
-  local program = m:find("{main.py,app.py,server.py,*_server.py,bot.py,worker.py}")
+  local documented = find_documented_program(m)
+  local program = documented or m:find("{main.py,app.py,server.py,*_server.py,bot.py,worker.py}")
   local serves = m.is_top and re.has(m.source, SERVES)
-  local script, entry = re.match(serves and read_scripts(m) or nil, [[= *([\w.]+):(\w+)]])
+  local script, entry = find_script(m)
   local package = serves and m:find("{,src/}*/__main__.py", SERVES)
   if streamlit then
     m.description, m.health = "a Streamlit project", "/_stcore/health"
@@ -285,12 +336,10 @@ local function find_program(m)
     end
   elseif program then
     m.command, m.is_worker = "python3 " .. program, m.is_worker or re.has(program, "^(?:bot|worker)")
-    m:why("%s is the usual name of a program.", program)
+    m:why(documented and "Its documentation starts %s." or "%s is the usual name of a program.", program)
     m.python.has_own_server = true
-  elseif script and not m.is_parent and not m.member_of then
-    local subcommand = re.match(m.source, [=[(?:add_parser|\.command)\(["'](serve|server|runserver|run|start|web|http)["']]=])
-      or re.match(m.source, [[\.command\(\)\n(?:[@ )].*\n)*def (serve|server|runserver|run|start|web|http)\(]])
-    m.command = call_script(script, entry) .. (subcommand and " " .. subcommand or "")
+  elseif serves and script and not m.is_parent and not m.member_of then
+    m.command = call_script(script, entry) .. find_subcommand(m)
     m:why("Its console script is %s:%s.", script, entry)
     m.python.has_own_server = true
   elseif package and not m.is_parent and not m.member_of then
@@ -299,7 +348,7 @@ local function find_program(m)
   else
     m.kind, m.is_library = nil, true
     if not m.is_parent and not m.member_of then
-      m.problem = 'no application was found. Name its command in a Procfile, as "web: COMMAND".'
+      m.problem = "no application was found. " .. UNKNOWN_COMMAND
     end
   end
 end
@@ -331,7 +380,7 @@ end
 -- Gunicorn does not run the block for "__main__", in which a small application creates its tables and directories. Code
 -- that drops tables must run only once.
 local function prepare_flask(m, application)
-  local main = re.match(m:read(application.path), [[^if __name__ *==.*\n((?:[ \t].*\n)*)]]) or ""
+  local main = re.match(m:read(application.path), MAIN_BLOCK) or ""
   local work = re.replace(main, [[^[ \t]*(?:#|print\(|import |(?:port|host|debug|PORT|HOST|DEBUG|app\.debug)\w* *=).*|.*\.run\((?:.|\n)*]],
     "")
   local drops = re.has((m.source .. m:read_all("{,*/}*.sql")):upper(), [[DROP TABLE|\.DROP_ALL\(]])
@@ -388,21 +437,30 @@ end
 
 local function describe_without_django(m)
   local application = find_application(m)
+  local adds_routes = application and python_calls.find_late_routes(m, application.path, application.name)
+  local main = adds_routes and re.match(m:read(application.path), MAIN_BLOCK)
+  if main and application.framework == "Flask" and re.has(main, [[\bapp(?:lication)?\.run\(]]) and adds_routes(main) then
+    adds_routes = nil -- flotilla_flask.py runs that block.
+  end
   m.description, m.kind = "a Python project", "python"
   if application then
     m:why("%s defines the application.", application.path)
-    drop_development_server(m, application)
+    if not adds_routes then
+      drop_development_server(m, application)
+    end
     application.module, m.python.framework = module_of(m, application.path), application.framework
     m.python.module = re.has(application.framework, "Flask") and application.module or nil
   end
-  if not m.command and application then
+  if not m.command and adds_routes then
+    start_own_program(m, application, adds_routes)
+  elseif not m.command and application then
     serve_application(m, application)
   elseif not m.command then
     find_program(m)
   end
   if not m.process and not m.release and not re.has(m.command, "upgrade") then
     find_migrations(m, application)
-    if m.python.framework == "Flask" and not m.is_worker then
+    if m.python.framework == "Flask" and not m.is_worker and not adds_routes then
       prepare_flask(m, application)
     end
   end

@@ -257,6 +257,27 @@ def files_in_the_instance_directory_are_kept() -> None:
         check(bool((web := Project({"app.py": FLASK + code}).web).get("volumes")) == is_kept, web)
 
 
+def an_application_without_routes_is_started_by_its_own_program() -> None:
+    files: dict[str, str | bytes] = {"requirements.txt": "flask", "shop/__init__.py": FLASK,
+                                     "shop/boot.py": "def main():\n    app.register_blueprint(pages)\n    serve(app)\n"}
+    script = "from shop.boot import main\nif __name__ == '__main__':\n    main()\n"
+    scripts = '[project.scripts]\nshop = "%s:main"\n'
+    for more, command in (({"launch.py": script, "pyproject.toml": scripts % "renamed.boot"}, "python3 launch.py"),
+                          ({"shop/__main__.py": script}, "python3 -m shop"), ({"pyproject.toml": scripts % "shop.boot"}, "shop.boot as m")):
+        web = Project({**files, **more}).web
+        check(command in web["run"] and web["env"]["LISTEN_ON_PORT"], web)
+    project = Project({**files, "shop/__init__.py": FLASK + "from .boot import add_pages\nadd_pages()\n", "shop/boot.py": "def add_pages():\n    app.register_blueprint(pages)\n"})
+    check("gunicorn shop:app" in project.web["run"], project.web)
+    (project.root / "flotilla.yaml").unlink()
+    (project.root / "shop/__init__.py").write_text(FLASK)
+    check("does not know which program" in (report := project.run(PROGRAM, "init", code=1)), report)
+
+
+def a_server_without_a_framework_starts_as_its_readme_says() -> None:
+    web = Project({"requirements.txt": "tornado", "main.py": "", "wiki.py": "import tornado\nsite.listen(80)", "README.md": "Run `python wiki.py`."}).web
+    check(web["run"] == "python3 wiki.py", web)
+
+
 if __name__ == "__main__":
     with HOME:
         sys.exit(run_cases([a_driver_for_development_selects_no_database, old_versions_of_flask_can_migrate,
@@ -268,4 +289,5 @@ if __name__ == "__main__":
                             a_server_gets_the_site_that_it_serves_from_outside_its_directory, old_packages_get_what_they_expect,
                             the_file_that_completes_the_application_is_served, the_command_for_the_first_account_is_named,
                             migrations_that_expect_tables_do_not_run, files_in_the_instance_directory_are_kept,
-                            old_code_gets_an_older_python, a_project_of_setuptools_finds_its_own_version]))
+                            old_code_gets_an_older_python, a_project_of_setuptools_finds_its_own_version,
+                            an_application_without_routes_is_started_by_its_own_program, a_server_without_a_framework_starts_as_its_readme_says]))
