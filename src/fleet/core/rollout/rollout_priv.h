@@ -336,8 +336,8 @@ ERR_CHECKED enum err rollout_append_volume_assignments(const struct rollout_inst
 
 /* ---- rollout_stray.c ------------------------------------------------------------------------- */
 
-/* True if the instance has `edition: 2`, and a stray database or user content. Neither autoscaling nor rebalancing
- * may stop it. */
+/* True if the instance has `edition: 2`, and a stray database or user content. Neither
+ * autoscaling nor rebalancing may stop it. */
 bool rollout_has_protected_data(const struct rollout_instance *instance);
 uint32_t rollout_count_protected_instances(const struct rollout_service_evaluation *eval);
 

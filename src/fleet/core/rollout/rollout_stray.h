@@ -1,7 +1,7 @@
 /* Keeps releases from discarding stray databases: databases that an instance has written outside
  * every volume, and that the key `disposable` does not cover (ADR 0220). Stray files are the other
- * files that it has written there. Those that are user content are protected like databases, and the
- * rest cause only warnings.
+ * files that it has written there. Those that are user content are protected like databases, and
+ * the rest cause only warnings.
  *
  * A list of either has one path per line. A path is absolute, relative to the release's directory,
  * or begins with ROLLOUT_STRAY_STATE. If the list is full, its last line is the common beginning of
@@ -21,10 +21,10 @@ bool rollout_stray_next(struct bytes *list, struct bytes *ret_path);
 bool rollout_stray_is_user_content(struct bytes path);
 
 /* Returns ERR_CONFLICT with a note if `release`, whose manifest is `manifest`, has `edition: 2` and
- * would replace an instance with a stray database or with user content. A `release` of NULL replaces all instances. An
- * instance whose data was captured may be replaced by a release that has its volume. Otherwise,
- * the note gets a warning if the release can discard stray data, and stays as it is if not. Other
- * errors: ERR_CORRUPT, ERR_IO. */
+ * would replace an instance with a stray database or with user content. A `release` of NULL
+ * replaces all instances. An instance whose data was captured may be replaced by a release that has
+ * its volume. Otherwise, the note gets a warning if the release can discard stray data, and stays
+ * as it is if not. Other errors: ERR_CORRUPT, ERR_IO. */
 ERR_CHECKED enum err rollout_stray_check(struct table_txn *txn, const struct fleet_release *release,
                                          const struct manifest *manifest, struct err_note *note);
 
