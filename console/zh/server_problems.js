@@ -143,8 +143,8 @@ export const cause = {
     '消费者处理失败的消息：{0}。最近的消费者：{1}。最近的原因：{2}。',
   'The instance {0:text} has written to {1:text}. That data has no backup, and can be lost with the next release or restart.':
     '实例 {0} 写入了 {1}。这些数据没有备份，下次部署或重启时可能丢失。',
-  'The instance {0:text} has written files such as {1:text}. The next release or restart discards them.':
-    '实例 {0} 写入了 {1} 等文件。下次部署或重启会丢弃这些文件。',
+  'The instance {0:text} has written files such as {1:text}. They have no backup, and can be lost with the next release or restart.':
+    '实例 {0} 写入了 {1} 等文件。这些文件没有备份，可能在下次部署或重启时丢失。',
   'The service {0:text} needs the database and is running, so it may keep its data elsewhere.':
     '服务 {0} 依赖该数据库且正在运行，它的数据可能存放在别处。',
   'An instance was replaced on another node, and started without the data in {0:text}. That data is in the volume {1}, which is kept until you delete it.':

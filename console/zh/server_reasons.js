@@ -59,8 +59,8 @@ export const reason = {
   'the service was stopped before the rollout finished': '服务在部署完成前被停止',
   'the database {0:text} is outside every volume, and would be lost: run flotilla volume capture {1} VOLUME, or list the path in "disposable"':
     '数据库 {0} 不在任何数据卷中，将会丢失：请运行 flotilla volume capture {1} VOLUME，或把该路径列入“disposable”',
-  'the file {0:text} is outside every volume, and would be lost: run flotilla volume capture {1} VOLUME DIRECTORY, or list it in "disposable"':
-    '文件 {0} 不在任何数据卷中，将会丢失：请运行 flotilla volume capture {1} VOLUME DIRECTORY，或把它列入“disposable”',
+  '{0:text} is outside every volume, and would be lost: run flotilla volume capture {1} VOLUME DIRECTORY, or list that directory in "disposable"':
+    '{0} 不在任何数据卷中，将会丢失：请运行 flotilla volume capture {1} VOLUME DIRECTORY，或把该目录列入“disposable”',
   'a new release discards data that {0} keeps outside every volume, such as {1:text}: save it with flotilla volume capture, or list it in "disposable"':
     '新版本会丢弃 {0} 存放在数据卷之外的数据，例如 {1}：请用 flotilla volume capture 保存，或把它列入“disposable”',
   '{0:text} of {1} was copied into the volume {2}: add it to "volumes"':

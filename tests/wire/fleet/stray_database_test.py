@@ -248,7 +248,7 @@ def files_of_users_are_reported_and_survive_a_crash_and_a_capture() -> None:
     inside("cms", "echo 2 > /app/data/uploads/b.png; touch /tmp/crash")
     site.fleet.wait_instance("cms", "it has restarted", lambda one: one["restarts"] == 1 and one["state"] == "ready")
     wait_for_files("cms", "/app/data/db.json", "/app/data/uploads/a.png", "/app/data/uploads/b.png")
-    check("the file /app/data/" in deploy("cms", {**keys, "tags": ["new"]}, code=1), "a release discards the uploads")
+    check("or list that directory" in deploy("cms", {**keys, "tags": ["new"]}, code=1), "a release discards the uploads")
     output = site.run("restart", "cms", code=1)
     check("is outside every volume" in output and "warning" not in output, output)
     check("db.json would not be copied" in site.run("volume", "capture", "cms", "data", "/app/data/uploads", code=1), "a capture leaves data behind")
@@ -267,14 +267,27 @@ def files_of_users_are_reported_and_survive_a_crash_and_a_capture() -> None:
     check("a restart discards files such as /app/upload" in site.run("secret", "set", "cms/key", given="2"), "a new secret is silent")
 
 
-def many_other_files_do_not_hide_an_upload() -> None:
+def a_long_list_hides_no_upload() -> None:
     keys = {**WORKER, "run": "exec sleep 999"}
+    home = "$STATE_DIRECTORY"
+
+    def write_files(*patterns: str) -> None:
+        paths = " ".join(pattern.format("$(printf %060d $i)") for pattern in patterns)
+        inside(serving("crowd")["id"], f"cd; for i in $(seq 40); do for f in {paths}; do mkdir -p $(dirname $f); echo 1 > $f; done; done")
+
+    def wait_for_entries(*entries: str) -> None:
+        site.fleet.wait_instance("crowd", f"{entries} are listed", lambda one: set(entries) <= set(one.get("files_outside_volumes", [])))
+
     deploy("crowd", keys)
-    instance = serving("crowd")["id"]
-    inside(instance, 'cd; mkdir -p more; for i in $(seq 50); do echo 1 | tee $(printf %060d $i) > more/$(printf %060d $i); done; echo 1 > more/a.pdf')
-    site.fleet.wait_instance("crowd", "the upload is listed", lambda one: "$STATE_DIRECTORY/more/a.pdf" in one.get("files_outside_volumes", []))
-    check("more/a.pdf is outside every volume" in deploy("crowd", {**keys, "tags": ["new"]}, code=1), "a release discards the upload")
-    deploy("crowd", {**keys, "disposable": ["$STATE_DIRECTORY/more"]})
+    write_files("notes/{}", "uploads/{}/a", "pictures/{}.png")
+    wait_for_entries(f"{home}/uploads/", f"{home}/pictures/")
+    check(f"{home}/pictures/" in deploy("crowd", {**keys, "disposable": [f"{home}/uploads"]}, code=1), "a release discards the pictures")
+    keys["disposable"] = [f"{home}/uploads", f"{home}/pictures"]
+    deploy("crowd", keys)
+    write_files("albums/{}/a.png", "scans/{}/a.pdf")
+    wait_for_entries(f"{home}/*/")
+    check("or pass --force" in site.run("volume", "capture", "crowd", "data", f"{home}/albums", code=1), "a capture leaves the scans behind")
+    check("will be lost" in site.run("volume", "capture", "crowd", "data", f"{home}/albums", "--force"), "a forced capture is silent")
 
 
 def other_systems_are_recognized_and_a_long_list_is_summed_up() -> None:
@@ -336,7 +349,7 @@ CASES = [deploy_databases, a_container_is_captured_with_its_write_ahead_log_and_
          an_abandoned_capture_resumes_the_instance_and_no_probe_restarts_it,
          only_written_databases_count_and_neither_a_rollback_nor_an_older_file_is_blocked,
          each_command_that_discards_a_database_warns, files_of_users_are_reported_and_survive_a_crash_and_a_capture,
-         many_other_files_do_not_hide_an_upload, a_new_first_volume_is_named_as_the_cause_of_another_user,
+         a_long_list_hides_no_upload, a_new_first_volume_is_named_as_the_cause_of_another_user,
          other_systems_are_recognized_and_a_long_list_is_summed_up, without_isolation_an_open_file_is_found_anywhere,
          a_database_that_its_user_never_calls_is_listed]
 

@@ -80,6 +80,14 @@ static int choose_instance(struct capture *c)
                : CLIENT_OK;
 }
 
+/* True if the entry of the list stands for many files, of which the directory can have some. */
+static bool may_include_directory(struct bytes entry, const char *directory)
+{
+    const struct bytes beginning = bytes_of(entry.data, bytes_find(entry, '*'));
+    return (beginning.len < entry.len || rollout_stray_is_directory(entry)) &&
+           directory[0] != '\0' && bytes_has_prefix(bytes_of_str(directory), beginning);
+}
+
 /* The instance ends with the capture, so no second one can save the remaining files. */
 static int review_files(const struct capture *c)
 {
@@ -92,7 +100,7 @@ static int review_files(const struct capture *c)
         const bool is_copied =
             c->directory[0] != '\0' &&
             manifest_disposable_covers(bytes_of_str(c->directory), json_in_text(path));
-        copies |= is_copied;
+        copies |= is_copied || may_include_directory(json_in_text(path), c->directory);
         left = left != NULL || is_copied ? left : json_string_value(path);
         if (!is_copied && rollout_stray_is_user_content(json_in_text(path))) {
             content_left = json_string_value(path);
@@ -103,10 +111,10 @@ static int review_files(const struct capture *c)
                            "%s has files such as %s: name their directory as the last argument",
                            client_text(c->instance, "id"), left);
     }
-    if (content_left != NULL) {
+    if (content_left != NULL && !fleet_options(c->work)->force) {
         return client_fail(&c->work->client, CLIENT_FAILED,
                            "files such as %s would not be copied, and would be lost: name a "
-                           "directory that has all the data, or delete those files first",
+                           "directory that has all the data, or pass --force",
                            content_left);
     }
     return left == NULL ? CLIENT_OK

@@ -24,7 +24,9 @@ static const struct flag FLAGS_RESTORE[] = {
 static const struct flag FLAGS_MOVE[] = {
     {"no-copy", FLAG_SWITCH, NULL, "Use the directory that NODE already has, as after its machine has joined again", AT(no_copy)},
     CLI_FLAG_YES, CLI_FLAGS_VOLUME};
-static const struct flag FLAGS_CAPTURE[] = {CLI_FLAG_YES, CLI_FLAGS_VOLUME};
+static const struct flag FLAGS_CAPTURE[] = {
+    {"force", FLAG_SWITCH, NULL, "Continue even if uploads outside DIRECTORY would be lost", AT(force)},
+    CLI_FLAG_YES, CLI_FLAGS_VOLUME};
 static const struct flag FLAGS_REMOVE[] = {
     {"purge", FLAG_SWITCH, NULL, "Delete the data at once, together with the kept data of earlier restores", AT(purge)},
     CLI_FLAG_YES, CLI_FLAGS_VOLUME};

@@ -273,8 +273,8 @@
     X(PROBLEM_FILES_OUTSIDE_VOLUME, "files_outside_volume", SERVICE, WARNING, 10,                  \
       IS_LOCAL | IS_OF_DEPLOYMENT,                                                                 \
       "{subject} keeps files outside every volume",                                                \
-      "The instance {part} has written files such as {path}. The next release or restart "         \
-      "discards them.",                                                                            \
+      "The instance {part} has written files such as {path}. They have no backup, and can "        \
+      "be lost with the next release or restart.",                                                 \
       "Run \"flotilla volume capture {part} VOLUME DIRECTORY\". If the files are not needed, "     \
       "list their directory in \"disposable\" in the service file.")                               \
     X(PROBLEM_DATABASE_UNUSED, "database_unused", SERVICE, WARNING, 60,                            \

@@ -47,21 +47,51 @@ static bool is_one_of(struct bytes name, const char *const *names, size_t count)
     return found;
 }
 
+/* Returns the length of `path` up to and including the slash after its first directory that has one
+ * of the names, or 0 if it has no such directory. */
+static size_t find_directory(struct bytes path, const char *const *names, size_t count)
+{
+    struct bytes rest = path;
+    for (size_t slash; (slash = bytes_find(rest, '/')) < rest.len;) {
+        const struct bytes directory = bytes_of(rest.data, slash);
+        rest = bytes_from(rest, slash + 1);
+        if (is_one_of(directory, names, count)) {
+            return path.len - rest.len;
+        }
+    }
+    return 0;
+}
+
+/* Returns the length of `path` up to and including the last `separator`, or 0. */
+static size_t find_last(struct bytes path, char separator)
+{
+    const uint8_t *found = path.len > 0 ? memrchr(path.data, separator, path.len) : NULL;
+    return found != NULL ? (size_t)(found - path.data) + 1 : 0;
+}
+
+bool rollout_stray_is_directory(struct bytes path)
+{
+    return path.len > 0 && path.data[path.len - 1] == '/';
+}
+
 bool rollout_stray_is_user_content(struct bytes path)
 {
-    bool is_in_data_directory = false;
-    for (size_t slash; (slash = bytes_find(path, '/')) < path.len;) {
-        const struct bytes directory = bytes_of(path.data, slash);
-        if (is_one_of(directory, DERIVED_DIRECTORIES, COUNT_OF(DERIVED_DIRECTORIES))) {
-            return false;
-        }
-        is_in_data_directory |= is_one_of(directory, DATA_DIRECTORIES, COUNT_OF(DATA_DIRECTORIES));
-        path = bytes_from(path, slash + 1);
+    const size_t extension = find_last(path, '.');
+    if (rollout_stray_is_directory(path)) {
+        return true;
     }
-    const uint8_t *dot = path.len > 0 ? memrchr(path.data, '.', path.len) : NULL;
-    return is_in_data_directory ||
-           (dot != NULL && is_one_of(bytes_from(path, (size_t)(dot - path.data) + 1),
-                                     DOCUMENT_EXTENSIONS, COUNT_OF(DOCUMENT_EXTENSIONS)));
+    if (find_directory(path, DERIVED_DIRECTORIES, COUNT_OF(DERIVED_DIRECTORIES)) > 0) {
+        return false;
+    }
+    return find_directory(path, DATA_DIRECTORIES, COUNT_OF(DATA_DIRECTORIES)) > 0 ||
+           (extension > 0 && is_one_of(bytes_from(path, extension), DOCUMENT_EXTENSIONS,
+                                       COUNT_OF(DOCUMENT_EXTENSIONS)));
+}
+
+struct bytes rollout_stray_directory_of(struct bytes path)
+{
+    const size_t len = find_directory(path, DATA_DIRECTORIES, COUNT_OF(DATA_DIRECTORIES));
+    return bytes_of(path.data, len > 0 ? len : find_last(path, '/'));
 }
 
 static bool is_disposable(struct bytes path, const struct manifest *m)
@@ -131,8 +161,8 @@ static enum err describe_loss(const struct stray_check *check, const struct flee
     const struct bytes content = find_needed_user_content(row->report.stray_files, m);
     if (may_reject && content.len > 0) {
         return err_note_set(note, ERR_CONFLICT,
-                            "the file %.*s is outside every volume, and would be lost: run "
-                            "flotilla volume capture %s VOLUME DIRECTORY, or list it in "
+                            "%.*s is outside every volume, and would be lost: run flotilla volume "
+                            "capture %s VOLUME DIRECTORY, or list that directory in "
                             "\"disposable\"",
                             BYTES_PRINT(content), id);
     }

@@ -5,7 +5,8 @@
  *
  * A list of either has one path per line. A path is absolute, relative to the release's directory,
  * or begins with ROLLOUT_STRAY_STATE. If the list is full, its last line is the common beginning of
- * all further paths, followed by "*". */
+ * all further paths, followed by "*". A line that ends with a slash stands for user content that
+ * had no space: it is the directory of that content, or a last line that includes some. */
 #ifndef ROLLOUT_ROLLOUT_STRAY_H
 #define ROLLOUT_ROLLOUT_STRAY_H
 
@@ -19,6 +20,10 @@ bool rollout_stray_next(struct bytes *list, struct bytes *ret_path);
 /* True if a stray file is in a directory for uploads or data, or is a picture, a document or a
  * recording. Thumbnails and other derived files are not user content. */
 bool rollout_stray_is_user_content(struct bytes path);
+bool rollout_stray_is_directory(struct bytes path);
+/* Returns the file's first directory for uploads or data, or else its parent directory, with the
+ * final slash. The result is empty for a file at the top of the release. */
+struct bytes rollout_stray_directory_of(struct bytes path);
 
 /* Returns ERR_CONFLICT with a note if `release`, whose manifest is `manifest`, has `edition: 2` and
  * would replace an instance with a stray database or with user content. A `release` of NULL

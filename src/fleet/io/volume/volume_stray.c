@@ -31,8 +31,6 @@ static const char *const SCRATCH_FILES[] = {
 /* clang-format on */
 
 enum {
-    /* the part of a list that only user content may fill, so that other files cannot hide it */
-    RESERVED_BYTES = VOLUME_STRAY_PATHS_MAX / 4,
     HEADER_BYTES = 32,
     SECTOR_BYTES = 512 /* the files of HEADERS consist of whole sectors */
 };
@@ -123,7 +121,8 @@ static bool list_covers(struct bytes list, struct bytes path)
 {
     bool found = false;
     for (struct bytes entry; !found && rollout_stray_next(&list, &entry);) {
-        found = manifest_disposable_covers(entry, path);
+        found = rollout_stray_is_directory(entry) ? bytes_has_prefix(path, entry)
+                                                  : manifest_disposable_covers(entry, path);
     }
     return found;
 }
@@ -133,21 +132,28 @@ static struct bytes paths_of(const struct volume_stray_list *list)
     return bytes_of(list->paths, list->len);
 }
 
-static void add_path(const struct volume_stray_scan *scan, struct volume_stray_list *to,
-                     struct bytes path)
+static bool needs_listing(const struct volume_stray_scan *scan, const struct volume_stray_list *in,
+                          struct bytes path)
 {
-    if (list_covers(scan->disposable, path) || list_covers(paths_of(to), path) ||
-        fnmatch(CELERY_SCHEDULE, scan->path, FNM_EXTMATCH) == 0) {
-        return;
+    return !list_covers(scan->disposable, path) && !list_covers(paths_of(in), path) &&
+           fnmatch(CELERY_SCHEDULE, scan->path, FNM_EXTMATCH) != 0;
+}
+
+/* Returns false if `path` is empty, or if the list would grow beyond `limit` bytes. */
+static bool append_path(struct volume_stray_list *to, struct bytes path, size_t limit)
+{
+    if (path.len == 0 || to->len + path.len >= limit) {
+        return false;
     }
-    const bool is_protected = to == &scan->databases || rollout_stray_is_user_content(path);
-    if (to->len + path.len < sizeof(to->paths) - (is_protected ? 0 : RESERVED_BYTES)) {
-        bytes_copy(to->paths + to->len, path);
-        text_hide_controls((uint8_t *)to->paths + to->len, path.len);
-        to->len += path.len;
-        to->paths[to->len++] = '\n';
-        return;
-    }
+    bytes_copy(to->paths + to->len, path);
+    text_hide_controls((uint8_t *)to->paths + to->len, path.len);
+    to->len += path.len;
+    to->paths[to->len++] = '\n';
+    return true;
+}
+
+static void add_to_rest(struct volume_stray_list *to, struct bytes path)
+{
     size_t len = 0;
     while (len < min_u64(path.len, sizeof(to->rest) - 1) &&
            (!to->has_rest || (uint8_t)to->rest[len] == path.data[len])) {
@@ -156,6 +162,28 @@ static void add_path(const struct volume_stray_scan *scan, struct volume_stray_l
     }
     to->rest[len] = '\0';
     to->has_rest = true;
+}
+
+static void add_database(struct volume_stray_scan *scan, struct bytes path)
+{
+    struct volume_stray_list *to = &scan->databases;
+    if (needs_listing(scan, to, path) && !append_path(to, path, sizeof(to->paths))) {
+        add_to_rest(to, path);
+    }
+}
+
+/* Single files may fill only half of the list, so that they cannot hide further user content. */
+static void add_file(struct volume_stray_scan *scan, struct bytes path)
+{
+    struct volume_stray_list *to = &scan->files;
+    if (!needs_listing(scan, to, path) || append_path(to, path, sizeof(to->paths) / 2)) {
+        return;
+    }
+    const bool is_content = rollout_stray_is_user_content(path);
+    if (!is_content || !append_path(to, rollout_stray_directory_of(path), sizeof(to->paths))) {
+        add_to_rest(to, path);
+        to->rest_has_user_content |= is_content;
+    }
 }
 
 static bool matches_any(const char *const *patterns, size_t count, const char *path,
@@ -175,7 +203,9 @@ static bool is_user_file(const struct volume_stray_scan *scan, const struct file
                   volume_compare_times(status->st_mtim, scan->started_up) > 0;
     for (struct bytes list = scan->known_files, known;
          !is_new && rollout_stray_next(&list, &known);) {
-        is_new = bytes_eq_str(known, scan->path);
+        is_new = bytes_eq_str(known, scan->path) ||
+                 (rollout_stray_is_directory(known) && was_written(scan, status) &&
+                  bytes_has_prefix(bytes_of_str(scan->path), known));
     }
     return is_new && !matches_any(SCRATCH_FILES, COUNT_OF(SCRATCH_FILES), scan->path, entry->name);
 }
@@ -190,15 +220,15 @@ static void examine_file(struct volume_stray_scan *scan, const struct file_tree_
         return;
     }
     if (marks_database_directory(entry) && was_written(scan, &entry->status)) {
-        add_path(scan, &scan->databases,
-                 path.len > name_len + 1 ? bytes_of(path.data, path.len - name_len - 1) : path);
+        add_database(scan,
+                     path.len > name_len + 1 ? bytes_of(path.data, path.len - name_len - 1) : path);
     } else if (entry->status.st_size % SECTOR_BYTES == 0 &&
                (was_written(scan, &entry->status) || has_write_ahead_log(entry)) &&
                has_database_header(entry)) {
-        add_path(scan, &scan->databases, path);
+        add_database(scan, path);
     } else if (!is_scratch && is_user_file(scan, entry) &&
                !list_covers(scan->known_databases, path)) {
-        add_path(scan, &scan->files, path);
+        add_file(scan, path);
     }
 }
 
@@ -253,10 +283,11 @@ static void finish_list(struct volume_stray_list *list, struct buf *to)
     CHECK_OK(buf_append(to, paths_of(list)));
     if (list->has_rest) {
         text_hide_controls((uint8_t *)list->rest, strlen(list->rest));
-        CHECK_OK(buf_printf(to, "%s*\n", list->rest));
+        CHECK_OK(buf_printf(to, "%s*%s\n", list->rest, list->rest_has_user_content ? "/" : ""));
     }
     list->len = 0;
     list->has_rest = false;
+    list->rest_has_user_content = false;
 }
 
 void volume_stray_finish(struct volume_stray_scan *scan, struct buf *databases, struct buf *files)

@@ -15,7 +15,7 @@
 
 enum {
     /* Limit (bytes): The paths of an instance's databases outside volumes, and those of its other
-     * files there. Further ones are listed as one path that ends with `*`. */
+     * files there. Further ones are listed by their directories, or by their common beginning. */
     VOLUME_STRAY_PATHS_MAX = 1024
 };
 
@@ -24,6 +24,7 @@ struct volume_stray_list {
     size_t len;
     char rest[NAME_MAX]; /* the common beginning of the paths that `paths` has no space for */
     bool has_rest;
+    bool rest_has_user_content;
 };
 
 /* Initialize with zeros. The caller sets the first three members. */
