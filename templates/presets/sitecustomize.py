@@ -1,5 +1,6 @@
 """Sets up every python3 command of an instance: its packages, variables, SQLite files and proxy headers. Python imports this file at startup."""
 
+import importlib.machinery
 import importlib.util
 import os
 import re
@@ -97,6 +98,40 @@ def listen_on_port(host: str, port: int) -> None:
     setattr(socket.socket, "bind", bind_for_instance)  # noqa: B010
 
 
+def force_debug_off() -> None:
+    """Keeps Flask and Werkzeug from serving their debugger, which shows the code and can run commands.
+
+    Each module is changed when the program imports it, because gevent and eventlet must be imported first.
+    """
+    def change_flask(module):
+        module.Flask.debug = property(lambda _self: False, lambda _self, _value: None)
+
+    def change_werkzeug(module):
+        run = module.run_simple
+
+        def run_simple(hostname, port, application, use_reloader=False, use_debugger=False, *args, **options):
+            return run(hostname, port, application, False, False, *args, **options)
+
+        module.run_simple = run_simple
+
+    changes = {"flask.app": change_flask, "werkzeug.serving": change_werkzeug}
+
+    class Finder:
+        def find_spec(self, name, path, target=None):
+            spec = importlib.machinery.PathFinder.find_spec(name, path, target) if name in changes else None
+            if spec and spec.loader:
+                execute = spec.loader.exec_module
+
+                def execute_and_change(module):
+                    execute(module)
+                    changes[name](module)
+
+                vars(spec.loader)["exec_module"] = execute_and_change
+            return spec
+
+    sys.meta_path.insert(0, Finder())
+
+
 def trust_gateway() -> None:
     """Gives Gunicorn's application the visitor's address. The gateway sets X-Real-IP, and removes the one that a client sends."""
     wsgi = importlib.import_module("gunicorn.http.wsgi")
@@ -116,5 +151,7 @@ if os.environ.get("SQLITE_DIRECTORY"):
     move_sqlite_files(os.environ["SQLITE_DIRECTORY"])
 if os.environ.pop("LISTEN_ON_PORT", "") and "PORT" in os.environ:
     listen_on_port(os.environ.get("HOST", "127.0.0.1"), int(os.environ["PORT"]))
+if os.environ.get("FORCE_DEBUG_OFF"):
+    force_debug_off()
 if any(os.path.basename(word) == "gunicorn" for word in getattr(sys, "orig_argv", [])[:3]) and importlib.util.find_spec("gunicorn"):
     trust_gateway()

@@ -37,7 +37,7 @@ end
 
 -- Returns the value with the server's new address and login, if it is a URL or a connection string for that server.
 local function rewrite_address(server, original)
-  local value = re.replace(original, "sslmode=(?:require|verify-[a-z]+)", "sslmode=disable") -- The new server has no certificate.
+  local value = databases.without_tls(original)
   local program, host = server.program, re.quote(server.host)
   local scheme, path, query = re.match(value, [[^([\w+:]+)://(?:[^/]*@)?]] .. host .. [[(?::\d+)?(/[^?]*)?(\?.*)?$]])
   if scheme and scheme:find("^jdbc:") then

@@ -38,6 +38,11 @@ function databases.url(program, scheme, path)
     path or program == "redis" and "" or "/app")
 end
 
+-- Returns an address that does not require TLS, because the new server has no certificate.
+function databases.without_tls(address)
+  return re.replace(re.replace(address, "sslmode=(?:require|verify-[a-z]+)", "sslmode=disable"), [[([?&]tls=)[\w-]+]], "%1false")
+end
+
 -- Gives a variable a setting. "needs" provides DB_HOST and DB_PORT as a pair, so neither is replaced alone.
 function databases.provide(m, variable, program, part)
   local prefix = text.variable(databases.PROGRAMS[program].name)
@@ -81,7 +86,8 @@ local function image_uses_sqlite(m)
 end
 
 -- A driver shows only that a program is possible. With several, the settings or the Compose file must decide.
-local function choose_program(m)
+-- Returns the program, or else nil and perhaps a step for the user.
+function databases.choose_program(m)
   local possible, declared = list_possible_programs(m), m.project.declared_databases.db
   local configured = find_configured_program(m)
   if declared and (possible:has(declared.program) or declared.program == "mariadb" and possible:has("mysql"))
@@ -92,12 +98,10 @@ local function choose_program(m)
   elseif #possible > 0 and image_uses_sqlite(m)
     or m.go and #possible > 0 and (re.has(m.libraries, "sqlite") or m.examples[1] and #m.examples[1].volumes > 0)
     and not re.has(m.source, [[DATABASE_URL|DB_HOST|_DSN\b]]) then
-    m:add_step("%s also has a driver for %s: if you configure it to use that, add it with flotilla add", m.name, possible[1])
-    return nil
+    return nil, ("%s also has a driver for %s: if you configure it to use that, add it with flotilla add"):format(m.name, possible[1])
   elseif possible:has("postgres") and #possible > 1 then
-    m:add_step("%s has drivers for %s, and no setting chooses one: add the one that it needs with flotilla add", m.name,
+    return nil, ("%s has drivers for %s, and no setting chooses one: add the one that it needs with flotilla add"):format(m.name,
       table.concat(possible, " and "))
-    return nil
   end
   return possible[1]
 end
@@ -138,7 +142,8 @@ local function address_like(m, program, sample)
   if jdbc then
     return ("%s://db:%s/app?user=%s&password=%s"):format(jdbc, setting("port"), setting("user"), setting("url_password"))
   elseif m.go and program ~= "postgres" and program ~= "redis" then
-    return ("app:%s@tcp(db:3306)/app%s"):format(setting("inner_password"), sample:match("%?[%w=&]+") or "?parseTime=true")
+    local query = databases.without_tls(sample):match("%?[%w=&]+") or "?parseTime=true"
+    return ("app:%s@tcp(db:3306)/app%s"):format(setting("inner_password"), query)
   end
   return databases.url(program, scheme or program == "postgres" and m.python and "postgresql" or program == "mariadb" and "mysql"
     or program)
@@ -331,7 +336,13 @@ local function is_redis_off(m)
 end
 
 function databases.connect(m)
-  m.database = not m.has_own_database and (m.database or choose_program(m)) or nil
+  if m.has_own_database then
+    m.database = nil
+  elseif not m.database then
+    local program, step = databases.choose_program(m)
+    m.database = program
+    m.steps:add(step)
+  end
   if m.database then
     databases.use(m, m.database)
     m:why("It uses a database (%s).", m.database)

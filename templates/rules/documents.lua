@@ -95,14 +95,11 @@ local function follow_comments(m)
   end
 end
 
--- The code may check a variable only in the feature that needs it. That is likely for the key of another party's API,
--- and certain if the example calls the variable optional.
-local function drop_optional(m, source)
+-- The code may check a variable only in the feature that needs it. That is so if the example calls the variable optional.
+local function drop_optional(m)
   local comments = read_comments(m)
   m.required = m.required:map(function(name)
     local is_optional = re.has(comments[name], [[^[ (]*optional\b|\(optional\)]])
-      or name:find("._API_KEY$") and not is_own(m, name) and source:find(name, 1, true) and not (comments[name] or ""):find("required")
-        and not re.has(source, name .. ".*(?:[rR]equired|REQUIRED)")
     if is_optional and re.has(m.source, [[^[ \t]+if *\(!process\.env\.]] .. name .. [[\) *\{?\s*throw]]) then
       m.mentioned:add(name)
       return nil
@@ -190,7 +187,7 @@ end
 
 function documents.apply(m)
   local source, readme = read(m), m:read_all(m.top .. "{README,Readme,readme}.md"):gsub("\u{a0}", " ")
-  drop_optional(m, source)
+  drop_optional(m)
   for _, name in ipairs(not m.process and list_required(readme) or {}) do
     local is_read = m.named:has(name) or is_own(m, name) or m.source:find(name, 1, true)
     m.required:add(is_read and not keys.is_foreign(name) and not re.has(m.defaults[name], ".") and name or nil)

@@ -26,7 +26,8 @@ local WITHOUT_VALUE = "^-[ditP]+$|^-[dit]*[vep].|^--(?:rm|detach|init|interactiv
 
 local BASE_IMAGE = "^(?:debian|ubuntu|alpine|busybox|node|python|openjdk|eclipse-temurin)(?::|$)"
 -- These settings prepare the first start, or choose where the data is kept.
-local PREPARES = "(?:^|_)(?:AUTO_?(?:CREATE|INIT|MIGRAT[A-Z]*|SETUP)|(?:RUN_|DB_)?MIGRAT(?:E|IONS?)(?:_ON_START(?:UP)?)?|DEFAULTS|"
+local PREPARES = "(?:(?:DB|DATABASE|POSTGRES|PG|MYSQL|SQL|SQLITE)_)?"
+  .. "(?:AUTO_?(?:CREATE|INIT|MIGRAT[A-Z]*|SETUP)|(?:RUN_)?(?:DB_)?MIGRAT(?:E|IONS?)(?:_ON_START(?:UP)?)?|DEFAULTS|"
   .. "(?:INIT|CREATE)_?(?:DB|DATABASE|SCHEMA|TABLES|DIRS)|(?:DB|DATABASE)_INIT)$"
 local STORE = "(?:STORAGE|STORE|DB|DATABASE)(?:_?(?:TYPE|DRIVER|BACKEND|ENGINE|DIALECT|CLIENT|CONNECTION|PROVIDER))?$"
 local LOCAL_STORE = "^(?:sqlite3?|bolt(?:db)?|files?|filesystem|fs|disk|local)$"
@@ -258,17 +259,33 @@ local function follow_arguments(m, arguments)
   end
 end
 
--- Without these settings, the first start may fail or the data may be lost. Later examples may show other stores.
+local function copy_setting(m, name, value)
+  if not re.has(name, NOT_FOR_PRODUCTION) and not keys.is_foreign(name) and not m.env[name] and not m.image.env[name] then
+    m:provide(name, value)
+    m:why("The documentation runs its image with %s=%s.", name, value)
+  end
+end
+
+-- Without these settings, the first start may fail. Any other word in such a name may change its meaning, as DROP does.
 local function copy_first_settings(m)
-  for at, example in ipairs(m.examples) do
+  local prepares = "^(?:" .. keys.own_prefixes(m) .. "_*)?" .. PREPARES
+  for _, example in ipairs(m.examples) do
     for name, value in data.entries(example.variables) do
-      local is_store = at == 1 and re.has(name, STORE) and re.has(value:lower(), LOCAL_STORE)
-        and not (m.project.declared_databases.db and re.has(name, "DB|DATABASE"))
-      if (is_store or re.has(name, PREPARES) and re.has(value:lower(), "^(?:true|yes|on|1)$")) and not re.has(name, NOT_FOR_PRODUCTION)
-        and not keys.is_foreign(name) and not m.env[name] and not m.image.env[name] then
-        m:provide(name, value)
-        m:why("The documentation runs its image with %s=%s.", name, value)
+      if re.has(name, prepares) and re.has(value:lower(), "^(?:true|yes|on|1)$") then
+        copy_setting(m, name, value)
       end
+    end
+  end
+end
+
+-- A store in files needs a volume, and must not replace the service's database server. Later examples may show other stores.
+function examples.copy_local_stores(m)
+  local example = m.image and not m.declared and not m.process and m.examples[1]
+  local has_server = m.project.declared_databases.db or example and not m.has_own_database and (m.database or databases.choose_program(m))
+  for name, value in data.entries(example and #example.volumes + #m.image.volumes > 0 and example.variables) do
+    if re.has(name, STORE) and re.has(value:lower(), LOCAL_STORE)
+      and not (has_server and (re.has(name, "DB|DATABASE") or re.has(value:lower(), "sqlite|bolt"))) then
+      copy_setting(m, name, value)
     end
   end
 end

@@ -37,8 +37,11 @@ end
 
 -- True if the first quote of the literal ends another string, or is inside one, as in code that writes code or SQL.
 local function is_in_string(place)
-  local quote
-  for sign in place.line:sub(1, place.line:find(place.code, 1, true) - 1):gsub("\\.", ""):gmatch("[\"'`]") do
+  local before, quote = place.line:sub(1, place.line:find(place.code, 1, true) - 1):gsub("\\.", ""), nil
+  if before:gsub("%b{}", ""):find("{") then
+    return false -- A string may have code in braces.
+  end
+  for sign in before:gmatch(place.extension == "rs" and '"' or "[\"'`]") do -- In Rust, an apostrophe also marks a lifetime.
     quote = not quote and sign or quote ~= sign and quote or nil
   end
   return quote ~= nil
@@ -53,24 +56,11 @@ local function is_unused_settings(m, place)
     and not re.has(m.source, [[\.]] .. name .. " import")
 end
 
--- A constant that is only compared recognizes a published key, so that check would fail if the user replaced it.
-local function is_only_compared(m, name)
-  local word, is_compared = [[\b]] .. name .. [[\b]], false
-  for _, use in ipairs(re.has(name:lower(), "default|example|sample|insecure|placeholder") and places.find(m, word) or {}) do
-    if re.has(use.line, "[=!]= *" .. word .. "|" .. word .. " *[=!]=") then
-      is_compared = true
-    elseif not re.has(use.line, word .. ASSIGNS .. LITERAL) then
-      return false
-    end
-  end
-  return is_compared
-end
-
--- Another party issues a secret together with an ID or a key, such as SEARCH_SECRET with SEARCH_KEY.
-local function is_issued(place, variable)
-  local prefix = variable:match("^(.+)_SECRET$")
-  return prefix and not re.has(prefix, "JWT|SESSION|COOKIE|TOKEN|CSRF|AUTH|SIGN|^APP$")
-    and re.has(place.nearby:upper():gsub("_", ""), [[\b]] .. prefix:gsub("_", "") .. [[(?:KEY|ID)\b]])
+-- True if the code replaces the key outside a demonstration, or in a mode that the service's variables select.
+local function is_replaced(m, place, name)
+  local replaces = [[ *\{\n *]] .. name .. [[ = [\w.]+$]]
+  local variable, mode = re.match(place.nearby, [[\bif os\.Getenv\("(\w+)"\) *== *"(prod\w*)"]] .. replaces)
+  return variable and m.env[variable] == mode or re.has(place.nearby, [[\bif !\w*\.?(?:[dD]emo|[dD]ev)]] .. replaces)
 end
 
 local function ask(m, place, variable, chosen)
@@ -123,8 +113,7 @@ local function variable_for(m, place, name)
     keys.generate(m, variable) -- The variable overrides this field of Pydantic's settings.
     return nil
   elseif not is_key or is_overridden or is_name or is_default_of_variable(m, place, variable) or is_in_table_of_names(place)
-    or re.has(place.nearby, [[\bif (?:!\w*\.?(?:[dD]emo|[dD]ev)|[^!]*== *"prod\w*") *\{\n *]] .. name .. [[ = [\w.]+$]])
-    or is_issued(place, variable) or is_unused_settings(m, place) or is_only_compared(m, name)
+    or is_replaced(m, place, name) or is_unused_settings(m, place)
     or re.has(place.nearby:lower(), "(?:client|consumer|app|access_?key)_?id|consumer_?key|captcha") and not re.has(variable,
       "_KEY|SESSION|JWT") then
     return nil

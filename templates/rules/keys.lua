@@ -50,7 +50,9 @@ end
 -- True if only the application itself uses the value of this variable, so that any random value works. A key of which
 -- the repository has a value is the application's own, unless its name says otherwise.
 function keys.is_own_key(m, name)
-  if re.has(name, "^" .. keys.own_prefixes(m) .. "_?(?:SALT|SECRET|(?:SECRET|JWT|SESSION)_?(?:KEY|SECRET))$") then
+  if keys.is_foreign(name) then
+    return false
+  elseif re.has(name, "^" .. keys.own_prefixes(m) .. "_?(?:SALT|SECRET|(?:SECRET|JWT|SESSION)_?(?:KEY|SECRET))$") then
     return true
   end
   local project, is_known = text.variable(m.project.id), true
@@ -62,7 +64,7 @@ function keys.is_own_key(m, name)
   local prefix = name:match("^(.+_)SECRET$")
   local has_id = prefix and (m.named:has(prefix .. "ID") or m.named:has(prefix .. "APP_ID"))
     or name:find("_SECRET_KEY$") and m.named:has((name:gsub("SECRET_KEY$", "ACCESS_KEY")))
-  return re.has(name, keys.KEY_NAME) and not re.has(name, "^EMAIL_|SHARED_SECRET$|^ADMIN_SECRET") and not keys.is_foreign(name)
+  return re.has(name, keys.KEY_NAME) and not re.has(name, "^EMAIL_|SHARED_SECRET$|^ADMIN_SECRET")
     and (is_known or re.has(name, "JWT|SESSION|COOKIE|CSRF") or re.has(m.defaults[name], ".") and not has_id)
 end
 

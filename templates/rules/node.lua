@@ -46,6 +46,23 @@ local function find_assets(m)
   return false
 end
 
+-- Returns the "startCommand" of Railway's settings. In a repository with several modules, its paths often start at the top.
+local function find_railway_command(m)
+  for _, dir in ipairs(Set.new("", m.top)) do
+    local path = m:find(dir .. "railway.{toml,json}")
+    local command = re.match(data.text(path and m:parse(path), "deploy", "startCommand"), ".+")
+    local program, rest = re.match(not m.is_top and command or nil, [[^(node|bun|tsx) (?:\./)?]] .. re.quote(m.dir) .. "(.+)")
+    local folder = re.match(command, [[^(?:node|bun|tsx) (?:\./)?([\w/-]+/)]])
+    local is_for_other = re.has(command, "(?:npm|yarn)(?: run)? start$| (?:--filter|--workspace|workspace)[ =]")
+      or m.is_workspace and folder
+    if program or command and dir == "" and not is_for_other then
+      m:why("%s names the command.", text.normalize_path(m.dir .. path))
+      return program and program .. " " .. rest or command
+    end
+  end
+  return nil
+end
+
 local function find_start_script(m)
   local name, script = packages.find_script(m, "start:prod(?:uction)?")
   if name then
@@ -53,6 +70,10 @@ local function find_start_script(m)
     return script
   elseif re.has(packages.script(m, "start"), ".") then
     return packages.script(m, "start")
+  end
+  script = find_railway_command(m)
+  if script then
+    return script
   end
   for _, other in ipairs(m.node.build_text == "" and data.keys(m.package, "scripts") or {}) do
     script = re.has(other, "^(?:dev|server?)$") and packages.script(m, other) or nil

@@ -267,6 +267,9 @@ function frameworks.describe_nx(m)
   local output = declared and own.lock_dir .. declared
     or configured(m, [[(?:outDir *:|path *: *(?:path\.)?join\(__dirname,) *]] .. QUOTED_PATH) or "dist"
   local programs = own.lock_dir .. "node_modules/.bin/"
+  local has_target = own.build_name or re.has(settings, [[targets\.build\.]])
+    or m:find(own.lock_dir .. "nx.json", '"plugins"')
+      and m:find("{{webpack,vite,rspack,rsbuild,rollup,nuxt,remix}.config.*,tsconfig.lib.json}")
   own.nx_command, own.build_variables, own.build_name = programs .. "nx build", "NX_DAEMON=false ", nil
   if m:find("next.config.*") then
     own.build_text = "next build"
@@ -280,6 +283,8 @@ function frameworks.describe_nx(m)
     m.libraries = text.trim(m.libraries .. "\n" .. packages.names(own.top_package):lines():lower())
   elseif not m.command then
     own.nx_command, m.is_library = nil, true
+  elseif not has_target then
+    own.nx_command = nil
   end
 end
 

@@ -281,10 +281,15 @@ local function find_subcommand(m)
   return name and " " .. name or ""
 end
 
--- Returns the first script that the documentation runs without arguments, and that starts a server.
+local function starts_server(m, path)
+  return m:find(path, SERVES) and m:find(path, [[\b(?:run_app|serve|serve_forever|listen|quickstart|(?:app|ui|uvicorn|bottle)\.run)\(]])
+end
+
+-- Returns the first script that the documentation runs without arguments, and that starts a server other than a tool.
 local function find_documented_program(m)
   for path in re.each(m:read_all("{README,readme,INSTALL}.{md,rst}"), [[\bpython3? +(?:\./)?(\w[\w/-]*\.py)(?:`|$)]]) do
-    if m:find(path, SERVES) and m:find(path, [[\b(?:run_app|serve|serve_forever|listen|quickstart|(?:app|ui|uvicorn|bottle)\.run)\(]]) then
+    local is_tool = modules.is_auxiliary(path) or re.has(path, "(?:^|[/_-])(?:mock|fake|stub|test|demo|example)")
+    if not is_tool and starts_server(m, path) then
       return path
     end
   end
@@ -315,8 +320,9 @@ end
 local function find_program(m)
   local streamlit = m:find("{,app/,src/}{streamlit_app,app,main,Home,*}.py", "^import streamlit")
   local gradio = re.has(m.source, [[^(?:import|from) gradio\b]]) and m:find("{,app/,src/}{app,main,run,*}.py", [[\.launch\(]])
-  local documented = find_documented_program(m)
-  local program = documented or m:find("{main.py,app.py,server.py,*_server.py,bot.py,worker.py}")
+  local usual = m:find("{main.py,app.py,server.py,*_server.py,bot.py,worker.py}")
+  local documented = not (usual and starts_server(m, usual)) and find_documented_program(m)
+  local program = documented or usual
   local serves = m.is_top and re.has(m.source, SERVES)
   local script, entry = find_script(m)
   local package = serves and m:find("{,src/}*/__main__.py", SERVES)
@@ -463,6 +469,12 @@ local function describe_without_django(m)
     if m.python.framework == "Flask" and not m.is_worker and not adds_routes then
       prepare_flask(m, application)
     end
+  end
+  -- Gunicorn never starts Flask's debugger, but the project's own program may.
+  if (re.has(m.python.framework, "Flask") or re.has(m.source, [[^[ \t]*(?:from|import) flask]]))
+    and not re.has(m.command, [[\b(?:gunicorn|uvicorn|celery|streamlit)\b]]) then
+    m.python.may_serve_debugger = true
+    m.python.packages:add(not lists_packages(m) and "flask" or nil)
   end
   if re.has(m.python.framework, "Flask") and re.has(m.source, [[\binstance_path\b|\bSQLAlchemy\(]]) then
     m.writable:add("instance")

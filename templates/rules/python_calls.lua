@@ -5,6 +5,10 @@ local Set = require("set")
 
 local python_calls = {}
 
+-- A server runs these functions when it starts the application, so they count as a part of the import.
+local HOOK_DECORATOR = [[^@[\w.]+\.(?:on_event|listener|before_\w+|after_server_start)\b]]
+local NAMES_HOOK = [[\b(?:lifespan(?:_context)?|on_startup) *=.*|\.(?:add_event_handler|register_listener|on_startup\.append)\(.*]]
+
 -- Returns the lines of each function and class under "NAME(", and those that the import of a module runs under "NAME".
 local function split(m)
   local parts = {}
@@ -15,9 +19,13 @@ local function split(m)
 
   for _, path in ipairs(m:list("**/*.py")) do
     local on_import = part(path:gsub("/__init__%.py$", ".py"):match("([^/]*)%.py$"))
-    local block = on_import
+    local block, is_hook = on_import, false
     for line in m:read(path):gsub('""".-"""', '""'):gmatch("[^\n]+") do -- A docstring may have an example.
       local name = line:match("^def ([%w_]+)") or line:match("^async def ([%w_]+)") or line:match("^class ([%w_]+)")
+      if name and is_hook then
+        table.insert(on_import, name .. "()")
+      end
+      is_hook = not name and (is_hook or line:find("^@") and re.has(line, HOOK_DECORATOR))
       block = name and part(name .. "(") or line:find("^if __name__") and {} or line:find("^[%a_@]") and on_import or block
       block[#block + 1] = not name and not line:find("^%s*#") and line or nil
     end
@@ -34,6 +42,11 @@ local function reaches(parts, code, pattern)
     for statement in re.each(lines, [[^[ \t]*(?:from .*)?import (?:\((?:[^)]|\n)*|.*)]]) do
       for word in statement:gmatch("[%w_]+") do
         keys:add(parts[word] and word or nil)
+      end
+    end
+    for hooks in re.each(lines, NAMES_HOOK) do
+      for word in hooks:gmatch("[%w_]+") do
+        keys:add(parts[word .. "("] and word .. "(" or nil)
       end
     end
     return re.has(lines, pattern)
@@ -53,7 +66,8 @@ function python_calls.find_late_routes(m, path, name)
     return nil
   end
   local registers = name .. [[\.(?:route|register_blueprint|add_url_rule|include_router)\(]]
-  if re.has(m.source, "^@?" .. registers .. "|^@" .. name .. [[\.get\(]]) or not re.has(m.source, [[\b]] .. registers) then
+  local decorates = "^@" .. name .. [[\.(?:get|post|put|patch|delete|websocket|api_route)\(]]
+  if re.has(m.source, "^@?" .. registers .. "|" .. decorates) or not re.has(m.source, [[\b]] .. registers) then
     return nil
   end
   local parts = split(m)

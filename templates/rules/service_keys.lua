@@ -76,6 +76,7 @@ function KINDS.python(m)
     "SQLITE_DIRECTORY", m.needs_volume and ".flotilla/data",
     "SQLITE_FILE", m.python.temporary_file or false,
     "LISTEN_ON_PORT", m.python.has_own_server and not m.is_worker and "1" or false,
+    "FORCE_DEBUG_OFF", m.python.may_serve_debugger and "1" or false,
   }))
 end
 

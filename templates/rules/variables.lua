@@ -83,6 +83,7 @@ function variables.apply(project)
     elseif #project.names == 1 and not m.declared then
       examples.connect_databases(m)
     end
+    examples.copy_local_stores(m)
     documents.apply(m)
   end, function(m) return m.is_service and not m.site and m.kind ~= "image" end)
 end

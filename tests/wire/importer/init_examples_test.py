@@ -286,8 +286,31 @@ def an_address_that_is_no_url_gets_a_database() -> None:
 
 def only_the_settings_for_the_first_start_are_copied() -> None:
     sample = "services: {a: {image: o/shop, environment: [AUTO_MIGRATE=1, DEBUG=1, USER_AUTO_CREATE=1, AUTH=none]}}"
-    project = documented("docker run -e STORAGE_DRIVER=fs o/shop\n", **{"examples/compose.yaml": sample})
+    project = documented("docker run -v d:/data -e STORAGE_DRIVER=fs o/shop\n", **{"examples/compose.yaml": sample})
     equal({name: str(value) for name, value in env(project).items()}, {"STORAGE_DRIVER": "fs", "AUTO_MIGRATE": "1"})
+
+
+def a_local_store_needs_a_volume_and_replaces_no_server() -> None:
+    command, driver = "docker run %s -e DB_TYPE=sqlite -e STORAGE_TYPE=local o/shop\n", {"package.json": '{"dependencies": {"pg": "8"}}'}
+    equal(set(env(documented(command % "--rm"))), set())
+    equal(set(env(documented(command % "-v d:/data"))), {"DB_TYPE", "STORAGE_TYPE"})
+    equal(set(env(documented(command % "-v d:/data", **driver))), {"DATABASE_URL", "STORAGE_TYPE"})
+
+
+def a_switch_with_another_word_is_not_copied() -> None:
+    names = ["SHOP_DB_AUTO_MIGRATE", "SHOP_DROP_AND_CREATE_DB", "WIPE_AND_INIT_DB", "ROLLBACK_MIGRATIONS", "ALLOW_INSECURE_DEFAULTS", "SAML_AUTO_CREATE",
+             "PROXY_HEADER_AUTO_CREATE"]
+    equal(list(env(documented(f"docker run {' '.join(f'-e {name}=1' for name in names)} o/shop\n"))), names[:1])
+
+
+def the_new_mysql_server_needs_no_tls() -> None:
+    equal(env(documented("docker run -e 'LINK=a:b@tcp(sql:3306)/c?tls=true' o/shop\n"))["LINK"], "app:${secret:db-password}@tcp(db:3306)/app?tls=false")
+
+
+def a_key_that_the_main_function_checks_is_required() -> None:
+    code = "function main() {\n  if (!process.env.OPENAI_API_KEY) throw 1;\n}\n"
+    files = {"package.json": '{"scripts": {"start": "node a.js"}}', "a.js": code}
+    documented("You must set OPENAI_API_KEY.\n", **files).reports("required variable OPENAI_API_KEY")
 
 
 def the_first_account_of_an_example_is_required() -> None:
@@ -301,7 +324,7 @@ def a_local_domain_becomes_the_public_one() -> None:
 
 def comments_say_what_is_required() -> None:
     project = documented("| Name | Use |\n|---|---|\n| `SHOP_A`, `SHOP_B` | Required. Two names |\n", **{
-        "package.json": "{}",
+        "package.json": '{"scripts": {"start": "node a.js"}}',
         "a.js": "f(process.env.OWNER, process.env.RELAY);\nfunction g() {\n  if (!process.env.MAP_ID) throw 1;\n}\n",
         ".env.example": "# The owner (required)\nOWNER=\n# Required for mail\nRELAY=\n# Optional\nMAP_ID=\n"
                         "PASSJWT= # secrets.token_hex(32)\n"})
@@ -358,6 +381,10 @@ if __name__ == "__main__":
             a_service_that_downloads_a_release_is_an_example,
             an_address_that_is_no_url_gets_a_database,
             only_the_settings_for_the_first_start_are_copied,
+            a_local_store_needs_a_volume_and_replaces_no_server,
+            a_switch_with_another_word_is_not_copied,
+            the_new_mysql_server_needs_no_tls,
+            a_key_that_the_main_function_checks_is_required,
             the_first_account_of_an_example_is_required,
             a_local_domain_becomes_the_public_one,
             comments_say_what_is_required,

@@ -210,7 +210,23 @@ def keys_in_a_table_of_variables_are_generated() -> None:
     check("SESSION_SECRET" in effective(directory).get("env", {}) and "required variable ADMIN_USERNAME" in report, report)
 
 
-CASES = [keys_in_a_table_of_variables_are_generated,
+def the_start_command_of_railway_is_used() -> None:
+    check(service_file({"package.json": package("express"), "railway.json": '{"deploy": {"startCommand": "node a.js"}}'})["run"] == NODE + "node a.js", "JSON")
+    file = service_file({"package.json": package(more={"workspaces": ["apps/*"]}), "apps/api/package.json": package("express", build="tsc"),
+                         "railway.toml": '[deploy]\nstartCommand = "node apps/api/dist/a.js"'})
+    check(file["run"] == f"cd apps/api && {NODE}node dist/a.js" and "cd apps/api && npm run build" in file["prepare"], file)
+
+
+def nx_builds_only_a_project_with_a_build_target() -> None:
+    files = {"package.json": package(more={"workspaces": ["apps/*"]}), "nx.json": "{}", "apps/api/package.json": package(start="node a.js")}
+    rows: list[tuple[dict[str, str], bool]] = [
+        ({}, False), ({"apps/api/project.json": '{"targets": {"build": {"command": "tsc"}}}'}, True),
+        ({"nx.json": '{"plugins": ["@nx/webpack/plugin"]}', "apps/api/webpack.config.js": ""}, True)]
+    for more, is_built in rows:
+        check(("nx build" in str((file := service_file({**files, **more}))["prepare"])) == is_built, file)
+
+
+CASES = [the_start_command_of_railway_is_used, nx_builds_only_a_project_with_a_build_target, keys_in_a_table_of_variables_are_generated,
          generated_files_are_writable_and_data_gets_a_volume,
          a_server_gets_a_production_command, a_site_is_built_for_the_top_of_its_host, the_lock_file_selects_the_package_manager_and_its_version,
          a_server_gets_the_front_end_that_it_serves, shared_packages_are_built_in_the_order_of_their_dependencies, the_applications_of_nx_are_services,

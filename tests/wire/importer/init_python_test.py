@@ -273,6 +273,34 @@ def an_application_without_routes_is_started_by_its_own_program() -> None:
     check("does not know which program" in (report := project.run(PROGRAM, "init", code=1)), report)
 
 
+def the_debugger_of_flask_stays_off() -> None:
+    files: dict[str, str | bytes] = {
+        "requirements.txt": "flask",
+        "app.py": FLASK + "def main():\n    app.register_blueprint(pages)\n    app.run(debug=True)\nif __name__ == '__main__':\n    main()\n"}
+    script = ("import flask.app, werkzeug.serving\napp = flask.app.Flask()\napp.debug = True\n"
+              "print(app.debug, werkzeug.serving.run_simple('', 0, app, use_debugger=True))")
+    for project in (Project(files), Project({**files, "Procfile": "web: python app.py"})):
+        for name, code in (("flask/app.py", "class Flask: pass"), ("werkzeug/serving.py", "def run_simple(h, p, a, r=False, use_debugger=False): return use_debugger")):
+            (project.root / name).parent.mkdir()
+            (project.root / name).write_text(code)
+            (project.root / name).with_name("__init__.py").touch()
+        check(project.evaluate(script) == "False False", project.web)
+
+
+def a_hook_of_the_server_may_add_the_routes() -> None:
+    adds = "def start(app):\n    app.include_router(pages)\n"
+    for code in (adds + "app = FastAPI(lifespan=start)\n", "app = FastAPI()\n@app.on_event('startup')\n" + adds,
+                 "app = FastAPI()\n@app.post('/')\ndef order(): pass\n" + adds):
+        check("uvicorn" in (web := Project({"requirements.txt": "fastapi", "main.py": code}).web)["run"], web)
+
+
+def a_tool_in_the_readme_is_not_the_server() -> None:
+    server = "import tornado\nsite.listen(80)"
+    for other in ("tools/mock_api.py", "relay.py"):
+        web = Project({"requirements.txt": "tornado", "server.py": server, other: server, "README.md": f"Run `python {other}`."}).web
+        check(web["run"] == "python3 server.py", web)
+
+
 def a_server_without_a_framework_starts_as_its_readme_says() -> None:
     web = Project({"requirements.txt": "tornado", "main.py": "", "wiki.py": "import tornado\nsite.listen(80)", "README.md": "Run `python wiki.py`."}).web
     check(web["run"] == "python3 wiki.py", web)
@@ -290,4 +318,5 @@ if __name__ == "__main__":
                             the_file_that_completes_the_application_is_served, the_command_for_the_first_account_is_named,
                             migrations_that_expect_tables_do_not_run, files_in_the_instance_directory_are_kept,
                             old_code_gets_an_older_python, a_project_of_setuptools_finds_its_own_version,
-                            an_application_without_routes_is_started_by_its_own_program, a_server_without_a_framework_starts_as_its_readme_says]))
+                            an_application_without_routes_is_started_by_its_own_program, a_server_without_a_framework_starts_as_its_readme_says,
+                            the_debugger_of_flask_stays_off, a_hook_of_the_server_may_add_the_routes, a_tool_in_the_readme_is_not_the_server]))
