@@ -19,6 +19,7 @@
 enum {
     /* Bytes of a cut body that are read and thrown away, so that the connection can be kept. */
     DISCARD_MAX = 64 * 1024,
+    KEEPALIVE_S = 60, /* the loss of the server's machine is noticed within twice this time */
 };
 
 const struct http_client_limits HTTP_CLIENT_LIMITS_DEFAULT = {
@@ -414,6 +415,17 @@ static void conn_on_sent(struct tcp_send_req *req, enum err err)
     }
 }
 
+/* A machine that loses power closes no connection. The timeout of a large upload or of a backup can
+ * be hours, so TCP has to notice the loss. */
+static void mark_connected(struct http_client_conn *conn, struct http_fetch *fetch)
+{
+    conn->state = CONN_ASKING;
+    fetch->connected = true;
+    if (fetch->timeout > CLK_S(2 * KEEPALIVE_S)) {
+        net_set_keepalive(conn->net.tcp.fd, KEEPALIVE_S);
+    }
+}
+
 static void conn_on_connect(struct conn *net, enum err err)
 {
     struct http_client_conn *conn = CONTAINER_OF(net, struct http_client_conn, net);
@@ -428,8 +440,7 @@ static void conn_on_connect(struct conn *net, enum err err)
         conn_finish(conn, err, false);
         return;
     }
-    conn->state = CONN_ASKING;
-    conn->fetch->connected = true;
+    mark_connected(conn, conn->fetch);
 }
 
 static void write_host(struct writer *w, const struct http_fetch *fetch)
@@ -624,8 +635,7 @@ static enum err fetch_begin(struct http_fetch *fetch, bool may_reuse)
         conn_connect(&conn->net, client->loop, &fetch->addr, tls, timeout, conn_on_connect);
         conn_recv_start(&conn->net, conn_on_recv);
     } else {
-        conn->state = CONN_ASKING;
-        fetch->connected = true;
+        mark_connected(conn, fetch);
     }
     conn_ask(conn, fetch);
     return ERR_OK;

@@ -15,6 +15,7 @@
  *      Other requests always get a new connection, because it would be impossible to know whether
  *      they were executed (RFC 9110 section 9.2.2).
  *   3. Redirects are not followed; they are returned like any other response.
+ *   4. Whatever its timeout, a fetch fails if the server's machine is silent for two minutes.
  *
  * Source: RFC 9110, RFC 9112. */
 #ifndef HTTP_HTTP_CLIENT_H

@@ -3,7 +3,9 @@
 
 #include "http_test.h"
 
+#include <netinet/tcp.h>
 #include <pthread.h>
+#include <sys/select.h>
 
 /* --- a fetch that remembers what it got --- */
 
@@ -222,6 +224,41 @@ static void late_answer_is_a_timeout(void **state)
     assert_true(got.fetch.connected);
     LOOP_UNTIL(web.loop, web.gone_count == 1);
     both_close();
+}
+
+/* Returns the longest time for which any socket of this process waits for a silent machine. */
+static unsigned find_keepalive_timeout_ms(void)
+{
+    unsigned longest = 0;
+    for (int fd = 0; fd < FD_SETSIZE; fd++) {
+        int is_on = 0;
+        unsigned ms = 0;
+        if (getsockopt(fd, SOL_SOCKET, SO_KEEPALIVE, &is_on, &(socklen_t){sizeof(is_on)}) == 0 &&
+            is_on != 0 &&
+            getsockopt(fd, IPPROTO_TCP, TCP_USER_TIMEOUT, &ms, &(socklen_t){sizeof(ms)}) == 0) {
+            longest = ms > longest ? ms : longest;
+        }
+    }
+    return longest;
+}
+
+static void long_fetch_watches_for_the_loss_of_the_machine(void **state)
+{
+    (void)state;
+    for (int earlier_fetches = 0; earlier_fetches < 2; earlier_fetches++) {
+        both_open();
+        struct got got;
+        if (earlier_fetches > 0) {
+            fetch_prepare(&got, &web.addr, HTTP1_METHOD_GET, "/x");
+            fetch_run(web.loop, &got);
+        }
+        assert_int_equal(find_keepalive_timeout_ms(), 0);
+        fetch_prepare(&got, &web.addr, HTTP1_METHOD_GET, "/x");
+        got.fetch.timeout = CLK_S(3600);
+        fetch_run(web.loop, &got);
+        assert_int_equal(find_keepalive_timeout_ms(), 120000);
+        both_close();
+    }
 }
 
 static void cancelled_fetch_is_done_later(void **state)
@@ -615,6 +652,7 @@ int main(void)
         cmocka_unit_test(fresh_and_post_use_new_connections),
         cmocka_unit_test(long_answer_is_cut_or_refused),
         cmocka_unit_test(late_answer_is_a_timeout),
+        cmocka_unit_test(long_fetch_watches_for_the_loss_of_the_machine),
         cmocka_unit_test(cancelled_fetch_is_done_later),
         cmocka_unit_test(fetch_beyond_the_limit_is_full),
         cmocka_unit_test(kept_connection_is_closed_after_its_time),
