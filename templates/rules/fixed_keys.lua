@@ -8,7 +8,8 @@ local text = require("text")
 local fixed_keys = {}
 
 local LITERAL = [[(b?(?:"[^"]{3,}"|'[^']{3,}'|`[^`]{3,}`))]]
-local BYTES = [[(?:\[]byte\()?]]
+-- A conversion or an encoding around the literal.
+local BYTES = [[(?:(?:\[]byte|(?:new )?[\w.]*(?:\(\)\.)?(?:[eE]ncode\w*|[dD]ecode\w*|Buffer\.from|SecretKeySpec))\()?]]
 local CONSTANT = [[(?:[a-z]\w*\.)?([A-Za-z_]\w*)(?:\.getBytes\(| *[),])]]
 local NAME = [[\w*(?:[sS]ecret|SECRET|[kK]ey|KEY|SALT|_salt)\w*]]
 -- An assignment, a field, or the arguments of a call such as define("NAME", ...). The name may have a type.
@@ -134,7 +135,8 @@ function fixed_keys.apply(m)
     for before, name, literal in re.each(place.line, [=[([\w.]*[[(] *["'])?\b(]=] .. NAME .. ")" .. ASSIGNS .. BYTES .. LITERAL) do
       place.code = literal
       local is_argument = re.has(place.line, name .. "[\"'], *b?[\"']") and not re.has(before, "[dD]efine|[dD]efault|(?:^|[._])set|Set")
-      ask_once(place, not is_argument and variable_for(m, place, name) or nil)
+      local is_alternative = re.has(place.line, [=[\? *["']]=] .. name .. [=[["'] *:]=]) -- as in: condition ? "secret" : "other"
+      ask_once(place, not is_argument and not is_alternative and variable_for(m, place, name) or nil)
     end
   end
   for _, place in ipairs(places.find(m, UNQUOTED)) do

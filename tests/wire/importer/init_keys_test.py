@@ -17,6 +17,14 @@ def a_mask_and_an_operand_are_no_keys() -> None:
     check("forge" not in project.report, project.report)
 
 
+def an_encoded_literal_is_a_key_and_an_alternative_is_none() -> None:
+    for code in 'Base64.encodeBase64String("published".getBytes())', 'Base64.getEncoder().encodeToString("published".getBytes())':
+        Project({**spring(""), "src/main/java/Jwt.java": f"this.encodedSecretKey = {code};\n"}).reports("Jwt.java:1", "forge")
+    Project({**EXPRESS, "app.js": "const jwtSecret = new TextEncoder().encode('published');\n"}).reports("app.js:1", "forge")
+    project = Project({"index.php": "<?php $column = $secret ? 'secret' : 'serial';"})
+    check("forge" not in project.report, project.report)
+
+
 def the_parts_of_a_concatenation_are_neither_keys_nor_statements() -> None:
     project = Project({"index.php": """<?php $code = '<?php define("SHOP_SALT",'.var_export($salt,true).'); ?>';"""})
     check("forge" not in project.report, project.report)
@@ -138,4 +146,5 @@ if __name__ == "__main__":
                             a_store_that_is_in_memory_by_default_is_replaced_or_named, the_files_of_derby_in_the_home_directory_are_on_a_volume,
                             messages_and_patterns_are_neither_keys_nor_addresses, a_directory_that_an_image_creates_for_uploads_gets_a_volume,
                             a_text_that_signs_nothing_is_no_key, a_template_that_is_filled_in_elsewhere_is_no_address,
-                            a_key_that_resembles_another_text_is_reported, the_owner_of_a_module_may_be_another_party]))
+                            a_key_that_resembles_another_text_is_reported, the_owner_of_a_module_may_be_another_party,
+                            an_encoded_literal_is_a_key_and_an_alternative_is_none]))
