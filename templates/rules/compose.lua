@@ -496,6 +496,13 @@ local function adapt_keys(m)
     service.network_mode = nil
     m:add_step("Compose runs %s in the host's network, which a container cannot share: check that it needs only its port", m.name)
   end
+  local options = data.list(service, "security_opt")
+  for i = #options, 1, -1 do
+    if type(options[i]) == "string" and options[i]:find("unconfined$") then
+      m:add_step('"%s" of %s is left out, because every container keeps its security profiles: check that it works with them',
+        table.remove(options, i), m.name)
+    end
+  end
   if service.post_start then
     service.post_start = nil
     m:add_step('"post_start" of %s is left out: if the service needs that command, add it to its entry point', m.name)

@@ -79,8 +79,13 @@ function samples.ask_to_seed(m)
     m:add_step('Copy %s to volume-settings/%s, and replace its keys, passwords and addresses. Keep that directory out of Git, and '
       .. 'add "seed: {%s: ./volume-settings}" to %s', m.dir .. sample, missing:match("[^/]*$"), volume, m.name)
     copies[m] = { sample = sample, path = "volume-settings/" .. missing:match("[^/]*$") }
+    local directories = {}
+    for directory in re.each(m.volumes:lines(), ":(/.*)$") do
+      -- A program may empty such a directory at each start, or publish it.
+      directories[#directories + 1] = not re.has(directory, "/(?:static\\w*|assets|public|logs?|cache|te?mp)$") and directory or nil
+    end
     m:add_step("In %s, turn off the program's own TLS, let it listen on 0.0.0.0%s, and keep its data in %s", copies[m].path,
-      m.port and ":" .. m.port or "", re.replace(table.concat(m.volumes, " or "), [[[\w-]+:/]], "/"))
+      m.port and ":" .. m.port or "", table.concat(directories, " or "))
   end
 end
 

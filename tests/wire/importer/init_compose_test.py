@@ -41,6 +41,17 @@ def keys_for_the_host_do_not_reject_the_application() -> None:
     check("shop-data:/data" in project.text, project.text)
 
 
+def an_unconfined_profile_is_left_out() -> None:
+    project = with_compose("security_opt: ['seccomp:unconfined', 'no-new-privileges:true']")
+    project.reports('"seccomp:unconfined" of')
+    check("no_new_privileges: false" not in project.text, project.text)
+
+
+def a_volume_for_static_files_is_not_offered_for_data() -> None:
+    project = Project({"Dockerfile": DOCKERFILE + "VOLUME /opt/static /opt/config\nCMD serve /opt/config/shop.ini\n", "shop.sample.ini": "port = 80\n"})
+    project.reports("keep its data in /opt/config\n")
+
+
 def a_health_check_does_not_call_the_service_by_its_name() -> None:
     project = with_compose("container_name: site, healthcheck: {test: [CMD, curl, 'http://site:8000/', 'http://web:8000', 'http://website/', 'a://web:pw@b']}")
     check("curl, http://localhost:8000/, http://localhost:8000, http://website/" in project.text and "web:pw@b" in project.text, project.text)
@@ -178,7 +189,8 @@ if __name__ == "__main__":
     with HOME:
         sys.exit(run_cases([
             a_context_may_end_with_a_slash, a_sample_or_a_file_in_a_folder_is_followed, a_file_in_a_folder_that_cannot_be_followed_changes_nothing,
-            keys_for_the_host_do_not_reject_the_application, a_health_check_does_not_call_the_service_by_its_name,
+            keys_for_the_host_do_not_reject_the_application,
+                            an_unconfined_profile_is_left_out, a_volume_for_static_files_is_not_offered_for_data, a_health_check_does_not_call_the_service_by_its_name,
             only_the_own_address_becomes_the_public_one, a_service_behind_a_proxy_gets_the_public_address,
             every_login_in_a_shared_env_file_is_that_of_the_database, the_keys_of_a_server_in_a_folder_are_replaced,
             the_settings_beside_a_whole_address_are_the_applications_own, only_the_front_end_that_writes_an_embedded_directory_is_embedded,
