@@ -268,7 +268,7 @@ def files_of_users_are_reported_and_survive_a_crash_and_a_capture() -> None:
 
 
 def a_long_list_hides_no_upload() -> None:
-    keys = {**WORKER, "run": "exec sleep 999"}
+    keys: dict[str, Any] = {**WORKER, "run": "exec sleep 999"}
     home = "$STATE_DIRECTORY"
 
     def write_files(*patterns: str) -> None:
