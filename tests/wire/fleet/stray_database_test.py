@@ -267,6 +267,24 @@ def files_of_users_are_reported_and_survive_a_crash_and_a_capture() -> None:
     check("a restart discards files such as /app/upload" in site.run("secret", "set", "cms/key", given="2"), "a new secret is silent")
 
 
+def uploads_beyond_the_list_stay_protected_after_a_crash() -> None:
+    image = images.write(site.fleet.root / "album", [images.busybox()])
+    run = "touch /tmp/up; until [ -e /tmp/crash ]; do sleep 0.1; done; rm /tmp/crash /tmp/up; exit 1"
+    deploy("album", {**WORKER, "image": image.reference, "run": run, "health": {"ready": {"run": "test -e /tmp/up", "every": "200ms"}}})
+
+    def wait_for_summary(*entries: str) -> None:
+        site.fleet.wait_instance("album", f"{entries} are listed", lambda one: set(entries) <= set(one.get("files_outside_volumes", [])))
+
+    inside("album", "for i in $(seq 40); do for d in a b; do d=/app/$d/$(printf %060d $i); mkdir -p $d; echo 1 > $d/a.png; done; done")
+    wait_for_summary("/app/*/")
+    inside("album", "touch /tmp/crash")
+    site.fleet.wait_instance("album", "it has restarted", lambda one: one["restarts"] == 1 and one["state"] == "ready")
+    inside("album", "mkdir /uploads; echo 1 > /uploads/a")  # shows that the node has looked again
+    site.fleet.wait_instance("album", "the upload is listed", lambda one: one["files_outside_volumes"][-1] == "/*/"
+                             or any(path.startswith("/uploads/") for path in one["files_outside_volumes"]))
+    check(serving("album")["files_outside_volumes"][-1] in ("/app/*/", "/*/"), serving("album"))
+
+
 def a_long_list_hides_no_upload() -> None:
     keys: dict[str, Any] = {**WORKER, "run": "exec sleep 999"}
     home = "$STATE_DIRECTORY"
@@ -281,7 +299,7 @@ def a_long_list_hides_no_upload() -> None:
     deploy("crowd", keys)
     write_files("notes/{}", "uploads/{}/a", "pictures/{}.png")
     wait_for_entries(f"{home}/uploads/", f"{home}/pictures/")
-    check(f"{home}/pictures/" in deploy("crowd", {**keys, "disposable": [f"{home}/uploads"]}, code=1), "a release discards the pictures")
+    check(f"{home}/pictures" in deploy("crowd", {**keys, "disposable": [f"{home}/uploads"]}, code=1), "a release discards the pictures")
     keys["disposable"] = [f"{home}/uploads", f"{home}/pictures"]
     deploy("crowd", keys)
     write_files("albums/{}/a.png", "scans/{}/a.pdf")
@@ -349,7 +367,8 @@ CASES = [deploy_databases, a_container_is_captured_with_its_write_ahead_log_and_
          an_abandoned_capture_resumes_the_instance_and_no_probe_restarts_it,
          only_written_databases_count_and_neither_a_rollback_nor_an_older_file_is_blocked,
          each_command_that_discards_a_database_warns, files_of_users_are_reported_and_survive_a_crash_and_a_capture,
-         a_long_list_hides_no_upload, a_new_first_volume_is_named_as_the_cause_of_another_user,
+         a_long_list_hides_no_upload, uploads_beyond_the_list_stay_protected_after_a_crash,
+         a_new_first_volume_is_named_as_the_cause_of_another_user,
          other_systems_are_recognized_and_a_long_list_is_summed_up, without_isolation_an_open_file_is_found_anywhere,
          a_database_that_its_user_never_calls_is_listed]
 

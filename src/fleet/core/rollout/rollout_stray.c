@@ -65,8 +65,11 @@ static size_t find_directory(struct bytes path, const char *const *names, size_t
 /* Returns the length of `path` up to and including the last `separator`, or 0. */
 static size_t find_last(struct bytes path, char separator)
 {
-    const uint8_t *found = path.len > 0 ? memrchr(path.data, separator, path.len) : NULL;
-    return found != NULL ? (size_t)(found - path.data) + 1 : 0;
+    size_t len = path.len;
+    while (len > 0 && path.data[len - 1] != (uint8_t)separator) {
+        len--;
+    }
+    return len;
 }
 
 bool rollout_stray_is_directory(struct bytes path)
@@ -118,6 +121,8 @@ static struct bytes find_needed_user_content(struct bytes files, const struct ma
 {
     for (struct bytes path; rollout_stray_next(&files, &path);) {
         if (rollout_stray_is_user_content(path) && !is_disposable(path, m)) {
+            /* Commands and "disposable" take a directory without its final slash. */
+            path.len -= path.len > 1 && rollout_stray_is_directory(path);
             return text_truncate(path, PATH_SHOWN_MAX);
         }
     }

@@ -205,7 +205,8 @@ static bool is_user_file(const struct volume_stray_scan *scan, const struct file
          !is_new && rollout_stray_next(&list, &known);) {
         is_new = bytes_eq_str(known, scan->path) ||
                  (rollout_stray_is_directory(known) && was_written(scan, status) &&
-                  bytes_has_prefix(bytes_of_str(scan->path), known));
+                  bytes_has_prefix(bytes_of_str(scan->path),
+                                   bytes_of(known.data, bytes_find(known, '*'))));
     }
     return is_new && !matches_any(SCRATCH_FILES, COUNT_OF(SCRATCH_FILES), scan->path, entry->name);
 }
