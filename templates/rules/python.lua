@@ -471,10 +471,11 @@ local function describe_without_django(m)
     end
   end
   -- Gunicorn never starts Flask's debugger, but the project's own program may.
-  if (re.has(m.python.framework, "Flask") or re.has(m.source, [[^[ \t]*(?:from|import) flask]]))
-    and not re.has(m.command, [[\b(?:gunicorn|uvicorn|celery|streamlit)\b]]) then
+  local uses_flask = re.has(m.python.framework, "Flask") or re.has(m.source, [[^[ \t]*(?:from|import) flask]])
+  if (uses_flask or re.has(m.source, [[^[ \t]*(?:from|import) (?:connexion|dash|eve|werkzeug)\b]]))
+    and not re.has(m.command, [[\b(?:gunicorn|uvicorn|streamlit)\b|\bcelery\b[^&;]*$]]) then
     m.python.may_serve_debugger = true
-    m.python.packages:add(not lists_packages(m) and "flask" or nil)
+    m.python.packages:add(uses_flask and not lists_packages(m) and "flask" or nil)
   end
   if re.has(m.python.framework, "Flask") and re.has(m.source, [[\binstance_path\b|\bSQLAlchemy\(]]) then
     m.writable:add("instance")

@@ -285,6 +285,9 @@ def the_debugger_of_flask_stays_off() -> None:
             (project.root / name).write_text(code)
             (project.root / name).with_name("__init__.py").touch()
         check(project.evaluate(script) == "False False", project.web)
+    eve: dict[str, str | bytes] = {"requirements.txt": "eve", "app.py": "from eve import Eve\napp = Eve()\napp.run(debug=True)\n"}
+    for project in (Project(eve), Project({**files, "Procfile": "web: celery -A tasks worker & python app.py"})):
+        check("FORCE_DEBUG_OFF" in project.web.get("env", {}), project.web)
 
 
 def a_hook_of_the_server_may_add_the_routes() -> None:
