@@ -176,7 +176,7 @@ def load_dump(turn: Turn) -> None:
 
 
 def capture_database(turn: Turn) -> None:
-    """A small project keeps SQLite in its /tmp. Only a fault that ends the instance may lose the row."""
+    """A small project keeps SQLite in its /tmp, and then gets an upload. Only a fault that ends the instance may lose them."""
     world, name, start = turn.world, f"notes-{turn.step.number}", time.monotonic()
     connect = 'import sqlite3; db = sqlite3.connect("/tmp/notes.db", isolation_level=None); '
     run = f"""python3 -c '{connect}db.execute("CREATE TABLE IF NOT EXISTS notes AS SELECT random()")' && exec sleep infinity"""
@@ -201,5 +201,10 @@ def capture_database(turn: Turn) -> None:
         world.eventually(5, capture, COMMAND_LIMIT_S)
         turn.repeat("deploy", "-", "--force", given=json.dumps({**file, "volumes": ["data"], "run": f'ln -sf "$VOLUME_DATA/notes.db" /tmp && {run}'}))
         require(1, read_row() == row or world.faults_since(start), f"{name} has lost its row")
+        turn.repeat("exec", "--project", name, name, "--", "sh", "-c", 'cd "$STATE_DIRECTORY" && mkdir -p uploads && date > uploads/a')
+        world.eventually(6, lambda: not any((one["code"], one["subject"]) == ("files_outside_volume", name) for one in soak_promises.listed_problems(world))
+                         and not world.faults_since(start) and f"no problem names the upload of {name}")
+        changed = world.flotilla("deploy", "-", given=json.dumps({**file, "volumes": ["data"], "tags": ["third"]}))
+        require(1, "uploads/a is outside" in changed.errors + changed.output or world.faults_since(start), f"a release discards the upload: {changed}")
         turn.repeat("remove", "--project", name, accept=succeeded_or_says("no such"))
         turn.repeat("volume", "rm", "--project", name, "data", "--purge", accept=succeeded_or_says("no such volume"))

@@ -80,7 +80,7 @@ static int choose_instance(struct capture *c)
                : CLIENT_OK;
 }
 
-/* True if the entry of the list stands for many files, of which the directory can have some. */
+/* True if `entry` summarizes many stray files, and some of them can be in `directory`. */
 static bool may_include_directory(struct bytes entry, const char *directory)
 {
     const struct bytes beginning = bytes_of(entry.data, bytes_find(entry, '*'));

@@ -150,6 +150,9 @@ static bool has_protected_data(const json_t *service)
 {
     bool found = false;
     JSON_IN_FOREACH (one, json_object_get(service, "instances")) {
+        if (!cli_fleet_field_is(one, "wish", "serving")) {
+            continue; /* the cluster protects only the instances that serve */
+        }
         found |= json_array_size(json_object_get(one, CLI_STRAY_DATABASES)) > 0;
         JSON_IN_FOREACH (path, json_object_get(one, CLI_STRAY_FILES)) {
             found |= rollout_stray_is_user_content(json_in_text(path));

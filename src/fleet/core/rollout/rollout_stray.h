@@ -5,8 +5,8 @@
  *
  * A list of either has one path per line. A path is absolute, relative to the release's directory,
  * or begins with ROLLOUT_STRAY_STATE. If the list is full, its last line is the common beginning of
- * all further paths, followed by "*". A line that ends with a slash stands for user content that
- * had no space: it is the directory of that content, or a last line that includes some. */
+ * all further paths, followed by "*". User content that does not fit is listed by its directory,
+ * with a final slash. If that does not fit either, the last line gets a slash after its "*". */
 #ifndef ROLLOUT_ROLLOUT_STRAY_H
 #define ROLLOUT_ROLLOUT_STRAY_H
 

@@ -172,7 +172,8 @@ static void add_database(struct volume_stray_scan *scan, struct bytes path)
     }
 }
 
-/* Single files may fill only half of the list, so that they cannot hide further user content. */
+/* Paths of files may fill half of the list. The other half is for the directories of further user
+ * content, so that many other files cannot keep an upload from being protected. */
 static void add_file(struct volume_stray_scan *scan, struct bytes path)
 {
     struct volume_stray_list *to = &scan->files;

@@ -15,7 +15,7 @@
 
 enum {
     /* Limit (bytes): The paths of an instance's databases outside volumes, and those of its other
-     * files there. Further ones are listed by their directories, or by their common beginning. */
+     * files there. A longer list is summarized by directories and by a common prefix. */
     VOLUME_STRAY_PATHS_MAX = 1024
 };
 
