@@ -199,7 +199,7 @@ def only_written_databases_count_and_neither_a_rollback_nor_an_older_file_is_blo
     wait_until("an older file gets the problem", lambda: problems("database_outside_volume", "old"))
     wait_for_databases("old", "$STATE_DIRECTORY/a.db")
     check("such as $STATE_DIRECTORY/a.db" in deploy("old", {**old, "tags": ["second"]}), "an older file gets no warning")
-    plain = {**old, "run": "exec sleep 999"}
+    plain: dict[str, object] = {**old, "run": "exec sleep 999"}
     deploy("old", plain)
     inside(serving("old")["id"], "mkdir ~/uploads; echo 1 > ~/uploads/a")
     wait_for_files("old", "$STATE_DIRECTORY/uploads/a")
