@@ -8,7 +8,7 @@ rows = [
   # The longest unit test starts first, in two halves: the cases with a word in their names, and the others.
   {'layer': 'control', 'names': ['payloads'],
     'link_args': '-Wl,--wrap=payloads_set_disk_low,--wrap=payloads_retain_for_backups'
-      + ',--wrap=blocks_discard_group,--wrap=blocks_delete_discarded',
+      + ',--wrap=blocks_discard_group,--wrap=blocks_delete_discarded,--wrap=payloads_sync,--wrap=snapshot_prune',
     'with': node_rigs, 'backend': 'epoll', 'timeout': 600, 'priority': 2, 'runs': {'_1': ['*messages*'], '_2': ['*',
     '*messages*']}},
   {'layer': 'serve', 'names': ['js_batch']},

@@ -14,6 +14,8 @@ rows = [
     'with': node_rigs, 'backends': node_backends, 'timeout': 600},
   {'layer': 'node', 'names': ['transfer'],
     'with': node_rigs, 'backends': node_backends, 'timeout': 600, 'link_args': '-Wl,--wrap=snapshot_sink_write'},
+  {'layer': 'node', 'names': ['late_snapshot'], 'with': node_rigs, 'backend': 'epoll',
+    'link_args': '-Wl,--wrap=engine_open,--wrap=engine_turn,--wrap=snapshot_write'},
   {'layer': 'node', 'names': ['engine_cache'], 'timeout': 30},
   {'layer': 'node', 'names': ['engine_boot', 'engine_groups', 'engine_idle', 'engine_level', 'engine_notices',
     'engine_trust'],

@@ -20,6 +20,7 @@ struct node_snapshot_job {
     snapshot_write_fn *write;
     struct snapshot_info info;
     raft_index floor; /* older files are needed no more */
+    bool is_wrong;    /* the node has found the state in this file wrong; core thread only */
     struct err_note note;
     enum err err;
 };
@@ -151,6 +152,16 @@ static void say_written(const struct node_snapshot_job *self)
     }
 }
 
+/* The node has found its state wrong while the file was being written, so node_snapshot_rebuild
+ * could not remove it. The next start would load that state again. */
+static void remove_late_file(const struct node_snapshot_job *self)
+{
+    if (self->err == ERR_OK && self->is_wrong &&
+        snapshot_remove(self->node->snapshots, self->info.name) != ERR_OK) {
+        log_event(LOG_SNAPSHOT_FAILED, "detail=%s cannot be removed", self->info.name);
+    }
+}
+
 static void done(struct job *job)
 {
     struct node_snapshot_job *self = CONTAINER_OF(job, struct node_snapshot_job, job);
@@ -169,7 +180,9 @@ static void done(struct job *job)
     if (self->err == ERR_POISONED) {
         node_core_fatal(node, self->err, self->note.text);
     }
-    if (!node->core.stopping) {
+    if (node->fatal == ERR_DIVERGED) {
+        remove_late_file(self);
+    } else if (!node->core.stopping) {
         if (ok) {
             engine_snapshot_size(node->engine, self->group, self->info.size_bytes);
             engine_snapshot_written(node->engine, loop_now(node->core.loop), self->group,
@@ -230,7 +243,7 @@ static snapshot_write_fn *writer_for(const struct node *node, raft_group_id grou
 
 static void write_next(struct node *node)
 {
-    while (node->snapshot_job == NULL && !node->core.stopping &&
+    while (node->snapshot_job == NULL && !node->core.stopping && node->fatal != ERR_DIVERGED &&
            !loop_timer_is_set(&node->snapshot_retry) && !list_empty(&node->snapshot_wants)) {
         struct list *link = list_pop_front(&node->snapshot_wants);
         struct snapshot_want *want = CONTAINER_OF(link, struct snapshot_want, link);
@@ -433,6 +446,19 @@ void node_snapshot_done(struct node *node)
 
 /* ---- loading --------------------------------------------------------------------------------- */
 
+/* Returns whether a rebuild discards the file that this node has written at `index`. `floor` is the
+ * index of the file that the log's mark names, and `root` that of the first file that it builds
+ * on. */
+static bool is_discarded(const struct node_rebuild *what, raft_index index, raft_index root,
+                         raft_index floor)
+{
+    /* The mark's own files stay for the case that the log turns out to be damaged, too, and
+     * does not reach to the received one: if they are wrong, the next marks say so again.
+     * Not those of a data group: a start would prefer them. */
+    const bool is_spare = what->group == META_GROUP && index >= root && index <= floor;
+    return index > what->sound && !is_spare;
+}
+
 void node_snapshot_rebuild(struct node *node, const struct node_rebuild *what)
 {
     struct snapshot_info *infos = mem_alloc_array(SNAPSHOT_FILES_MAX, sizeof(*infos));
@@ -446,16 +472,18 @@ void node_snapshot_rebuild(struct node *node, const struct node_rebuild *what)
     for (size_t i = 0; i < count; i++) {
         raft_index index = infos[i].meta.index;
         root = index == floor ? infos[i].root : root;
-        /* The mark's own files stay for the case that the log turns out to be damaged, too, and
-         * does not reach to the received one: if they are wrong, the next marks say so again.
-         * Not those of a data group: a start would prefer them. */
-        bool is_spare = what->group == META_GROUP && index >= root && index <= floor;
-        bool stays = index <= what->sound || index == what->received || is_spare;
-        if (!stays && snapshot_remove(node->snapshots, infos[i].name) != ERR_OK) {
+        if (index != what->received && is_discarded(what, index, root, floor) &&
+            snapshot_remove(node->snapshots, infos[i].name) != ERR_OK) {
             log_event(LOG_SNAPSHOT_FAILED, "detail=%s cannot be removed", infos[i].name);
         }
     }
     mem_free(infos);
+    /* At the index of the received file, a file that is being written replaces that one. */
+    struct node_snapshot_job *running = node->snapshot_job;
+    if (running != NULL && running->group == what->group &&
+        is_discarded(what, running->meta.index, root, floor)) {
+        running->is_wrong = true;
+    }
     node_core_fatal(node, ERR_DIVERGED, what->text);
 }
 

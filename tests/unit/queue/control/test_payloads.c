@@ -14,6 +14,7 @@
 #include "restore/restore.h"
 #include "restore/restore_rows.h"
 #include "setting/setting.h"
+#include "store/snapshot_file.h"
 #include "store/store.h"
 #include "stream/stream.h"
 
@@ -852,6 +853,46 @@ static void a_completeness_response_is_valid_once_and_for_one_start(void **state
     rig_done(&rig);
 }
 
+enum {
+    MESSAGES_BEFORE_LAST_SNAPSHOT = 1700 /* the next snapshot is the last before the comparison */
+};
+
+static struct payloads *_Atomic slow_payloads; /* of the node whose next snapshot ends late */
+static struct fatal_error *_Atomic awaited_error;
+static atomic_bool is_writing_late;
+static _Thread_local bool is_late_writer;
+
+/* NOLINTBEGIN(bugprone-reserved-identifier,cert-dcl37-c,cert-dcl51-cpp): the linker's names */
+__typeof__(payloads_sync) __real_payloads_sync, __wrap_payloads_sync;
+__typeof__(snapshot_prune) __real_snapshot_prune, __wrap_snapshot_prune;
+
+/* A snapshot calls this function after it has written its file. */
+enum err __wrap_snapshot_prune(struct snapshot_dir *dir, raft_group_id group, size_t keep,
+                               raft_index floor)
+{
+    if (is_late_writer) {
+        is_late_writer = false;
+        is_writing_late = false;
+    }
+    return __real_snapshot_prune(dir, group, keep, floor);
+}
+
+/* A snapshot calls this function before it writes its file. */
+enum err __wrap_payloads_sync(struct payloads *payloads, raft_group_id group, struct err_note *note)
+{
+    struct payloads *expected = payloads;
+    if (atomic_compare_exchange_strong(&slow_payloads, &expected, NULL)) {
+        is_late_writer = true;
+        is_writing_late = true;
+        for (int tries = 0; awaited_error->why == ERR_OK && tries < TRIES / 4; tries++) {
+            (void)usleep(10000);
+        }
+    }
+    return __real_payloads_sync(payloads, group, note);
+}
+
+/* NOLINTEND(bugprone-reserved-identifier,cert-dcl37-c,cert-dcl51-cpp) */
+
 /* Node 2 forgets the second message, and gives its sequence to one that the others refuse. */
 static void a_state_that_differs_takes_its_messages_with_it(void **state)
 {
@@ -873,13 +914,24 @@ static void a_state_that_differs_takes_its_messages_with_it(void **state)
     commit(&rig);
     assert_int_equal(read_all(&rig, 2)->right, 1);
     publish(&rig, 1000); /* for a snapshot of the wrong state */
+    awaited_error = &rig.fatal[2];
     while (rig.fatal[2].why == ERR_OK) {
         publish(&rig, 1);
+        if (rig.last == MESSAGES_BEFORE_LAST_SNAPSHOT) {
+            slow_payloads = node_payloads(rig.cluster.nodes[2]);
+        }
         assert_true(rig.last < 10000);
     }
     assert_int_equal(rig.fatal[2].why, ERR_DIVERGED);
+    slow_payloads = NULL;
+    /* A stop would cancel the late snapshot. The delayed call may have been no snapshot at all. */
+    for (int tries = 0; is_writing_late && tries < TRIES / 10; tries++) {
+        (void)usleep(10000);
+    }
     stop_node(&rig, 2);
     start_node(&rig, 2);
+    WAIT_UNTIL(rig.fatal[2].why != ERR_OK || query_node_state(&rig, 2).stream.last == rig.last);
+    assert_int_equal(rig.fatal[2].why, ERR_OK);
     WAIT_UNTIL(read_all(&rig, 2)->right == rig.last); /* once it is connected */
     assert_int_equal(read_all(&rig, 0)->right, rig.last);
     assert_int_equal(query_node_state(&rig, 2).stream.bytes,
