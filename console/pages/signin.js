@@ -16,6 +16,8 @@ let failure = '';
 let providers = [];
 /** @type {{ name: string, password: string, token: string } | null} */
 let accepted = null; /* the response to an accepted invitation, with the new password */
+/** @type {Promise<void> | null} */
+let sessionReplaced = null; /* settles when the session before that invitation has ended */
 
 /* An expired session must not be sent along. */
 const send = (url, body) => post(url, body, { secret: '' });
@@ -87,7 +89,7 @@ function start() {
 const passwordForm = () => [
   h('h1', t`Sign in`),
   session() && location.pathname !== '/ui/signin' && notice('busy', t`Your session has ended.`),
-  providers.map(({ name, label }) => h('button', { type: 'button', onclick: () => attempt(() => leaveForProvider(name)) }, t`Continue with ${label}`)),
+  providers.map(({ name, label }) => h('button', { type: 'button', 'aria-disabled': isBusy, onclick: () => attempt(() => leaveForProvider(name)) }, t`Continue with ${label}`)),
   form(async ({ name, password }) => enter((await send(SIGN_IN, { name: name.trim().toLowerCase(), password: password.trim() })).token, target()),
     field(t`Name`, { name: 'name', autocomplete: 'username' }),
     field(t`Password`, { name: 'password', type: 'password', autocomplete: 'current-password' }),
@@ -103,7 +105,8 @@ const invitationForm = (name, invitation) => [
     const response = await send(SIGN_IN, { name, invitation });
     accepted = response;
     history.replaceState(null, '', '/ui/signin');
-    await replaceSession(response.token);
+    /* The next form appears at once, and would ignore a click while this one is still busy. */
+    sessionReplaced = replaceSession(response.token);
   }, submitButton(t`Accept the invitation`)),
   h('a.small', { href: '/ui/signin' }, t`Sign in with a password`),
 ];
@@ -115,6 +118,7 @@ const newPasswordForm = account => [
   command(account.password),
   form(async ({ password }) => {
     if (password !== account.password) throw new Refusal(400, 'bad_input', t`You cannot choose the password. Use the one that is shown above.`);
+    await sessionReplaced;
     location.replace('/ui/');
   },
     field(t`Name`, { name: 'name', autocomplete: 'username', value: account.name }),

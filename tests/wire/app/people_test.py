@@ -37,6 +37,12 @@ ORIGIN = f"https://{HOST}"
 SIGN_IN, ACCOUNT, TOKENS = "/v1/flotilla/sign-in", "/v1/flotilla/account", "/v1/flotilla/account/tokens"
 TAIL = "/loki/api/v1/tail?query=" + urllib.parse.quote('{service_name="web"}')
 UPGRADE = {"Connection": "Upgrade", "Upgrade": "websocket", "Sec-WebSocket-Version": "13", "Sec-WebSocket-Key": "A" * 22 + "=="}
+# Delays the page's logout request until the test calls releaseLogout().
+HOLD_LOGOUT = """{
+  const original = fetch;
+  const released = new Promise(resolve => { globalThis.releaseLogout = resolve; });
+  globalThis.fetch = (url, options) => (url === '/v1/acl/logout' ? released.then(() => original(url, options)) : original(url, options));
+}"""
 
 
 def send(method: str, target: str, token: str = "", body: object = None, headers: Mapping[str, str] | None = None,
@@ -538,6 +544,20 @@ def a_link_works_in_a_browser_with_another_or_an_ended_session() -> None:
         picture(tab, "people-as-viewer")
 
 
+def a_click_counts_while_the_earlier_session_is_being_ended() -> None:
+    with open_tab() as tab:
+        accept_invitation(tab, invite("pia", "--role", "viewer", "--project", "shop"))
+        earlier = tab.js("localStorage.getItem('flotilla.session')")
+        tab.open(invite("quinn", "--role", "viewer", "--project", "shop"))
+        tab.see("You are invited")
+        tab.js(HOLD_LOGOUT)
+        tab.click("Accept the invitation")
+        tab.click("I have saved the password")
+        tab.js("releaseLogout()")
+        tab.see("quinn", within=".who")
+        equal(reason(visit("GET", ACCOUNT, earlier)), "unknown_token")
+
+
 def is_listening(port: int) -> bool:
     with contextlib.suppress(OSError):
         return bool(rig.ask(port, "GET", "/jwks").status == 200)
@@ -593,7 +613,8 @@ CASES = [the_public_host_serves_strangers_only_the_sign_in, a_person_is_neither_
          other_sites_cannot_send_requests, a_link_works_once_and_the_password_again, wrong_people_are_rejected, only_a_provider_is_removed_as_a_provider,
          a_token_never_has_more_rights_than_its_person, the_command_line_deploys_through_the_public_host, a_person_has_a_limited_number_of_tokens,
          removal_ends_tokens_shells_and_streams_and_the_audit_log_has_the_name, an_admin_invites_a_developer_who_gets_a_token_and_signs_in_again,
-         a_link_works_in_a_browser_with_another_or_an_ended_session, a_provider_signs_in_the_people_who_were_added, people_cannot_remove_the_last_admin,
+         a_link_works_in_a_browser_with_another_or_an_ended_session, a_click_counts_while_the_earlier_session_is_being_ended,
+         a_provider_signs_in_the_people_who_were_added, people_cannot_remove_the_last_admin,
          the_host_has_the_gateways_address_lists_or_its_own, an_ordinary_tokens_shell_and_stream_end_when_its_policy_loses_the_project,
          a_restore_revives_nothing_in_a_cluster_with_people_and_warns_elsewhere, another_clusters_backup_brings_its_tokens_but_not_its_people]
 
