@@ -304,11 +304,10 @@ def a_build_that_is_canceled_at_its_end_is_not_deployed() -> None:
 def git_fails_if_its_response_is_cut_short() -> None:
     cut = site.create("cut")
     push = start_endless_build(cut)
-    for line in pathlib.Path("/proc/locks").read_text().splitlines():
-        pid, file = line.split()[4:6]
-        if file.endswith(f":{(site.fleet.any().directory / 'push.lock').stat().st_ino}"):
-            os.kill(int(pid), signal.SIGKILL)  # the session of this push
-            break
+    inode = (site.fleet.any().directory / "push.lock").stat().st_ino
+    # A read of this list can skip a line while other processes release locks.
+    holders = wait_until("the lock is listed", lambda: re.findall(rf" (\d+) \w+:\w+:{inode} ", pathlib.Path("/proc/locks").read_text()))
+    os.kill(int(holders[0]), signal.SIGKILL)  # the session of this push
     push.communicate(timeout=60)
     check(push.returncode != 0, "git has succeeded")
     wait_until("the build's processes have ended", lambda: not is_endless_build_running())

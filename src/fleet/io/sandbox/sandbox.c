@@ -3,9 +3,9 @@
 
 #include "mem/mem.h"
 #include "process/descriptors.h"
+#include "process/proc_list.h"
 
 #include <fcntl.h>
-#include <limits.h>
 #include <net/if.h>
 #include <sched.h>
 #include <stdio.h>
@@ -18,25 +18,13 @@
 
 /* A socket with a path accepts connections from every network namespace, also on a read-only
  * mount. A dump that is loaded through such a socket would overwrite the real database. */
-static bool hide_unix_sockets(void)
+static bool fails_to_hide_socket(void *context, const char *line)
 {
-    char line[PATH_MAX];
-    FILE *sockets = fopen("/proc/self/net/unix", "re");
-    if (sockets == NULL) {
-        return false;
-    }
-    bool ok = true;
-    while (ok && fgets(line, sizeof(line), sockets) != NULL) {
-        struct stat status;
-        line[strcspn(line, "\n")] = '\0';
-        const char *path = strstr(line, " /");
-        if (path != NULL && stat(path + 1, &status) == 0 && S_ISSOCK(status.st_mode)) {
-            ok = mount("/dev/null", path + 1, NULL, MS_BIND, NULL) == 0 ||
-                 access(path + 1, F_OK) != 0;
-        }
-    }
-    (void)fclose(sockets);
-    return ok;
+    (void)context;
+    struct stat status;
+    const char *path = strstr(line, " /");
+    return path != NULL && stat(path + 1, &status) == 0 && S_ISSOCK(status.st_mode) &&
+           mount("/dev/null", path + 1, NULL, MS_BIND, NULL) != 0 && access(path + 1, F_OK) == 0;
 }
 
 bool sandbox_seal_files(const char *writable)
@@ -50,7 +38,8 @@ bool sandbox_seal_files(const char *writable)
         ok = mount(kept[i], kept[i], NULL, MS_BIND | MS_REC, NULL) == 0 &&
              mount_setattr(AT_FDCWD, kept[i], 0, &opened, sizeof(opened)) == 0;
     }
-    return ok && hide_unix_sockets();
+    return ok &&
+           proc_list_search("/proc/self/net/unix", fails_to_hide_socket, NULL) == ERR_NOT_FOUND;
 }
 
 bool sandbox_leave_network(void)

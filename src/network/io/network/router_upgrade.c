@@ -3,6 +3,7 @@
 #include "network/router.h"
 
 #include "netplan/netplan.h"
+#include "process/proc_list.h"
 
 #include <fcntl.h>
 #include <netinet/in.h>
@@ -17,8 +18,7 @@
 #define RECORD_START "%d backstop "
 
 enum {
-    RECORD_BYTES = 64,
-    SOCKET_LINE_MAX = 256
+    RECORD_BYTES = 64
 };
 
 /* The record includes the PID, because an older router leaves its predecessor's record in place. */
@@ -82,10 +82,17 @@ static struct netplan_endpoint local_end_of_open_connection(const char *line)
                                      (uint16_t)strtoul(local + 1, NULL, 16)};
 }
 
+static bool is_relayed_connection(void *context, const char *line)
+{
+    const uint8_t *relayed = context;
+    const struct netplan_endpoint at = local_end_of_open_connection(line);
+    return at.address == NETPLAN_RELAYS ||
+           (at.port != 0 && (relayed[at.port / 8] & 1U << at.port % 8) != 0);
+}
+
 bool router_may_have_connections(struct bytes plan)
 {
     uint8_t relayed[(UINT16_MAX + 1) / 8] = {0}; /* one bit for each port */
-    char line[SOCKET_LINE_MAX];
     struct reader r = reader_of(plan);
     for (struct netplan_entry entry; netplan_read_entry(&r, &entry);) {
         if ((entry.kind == NETPLAN_RELAY || entry.kind == NETPLAN_PROXY_RELAY) &&
@@ -93,16 +100,5 @@ bool router_may_have_connections(struct bytes plan)
             relayed[entry.forward.at.port / 8] |= (uint8_t)(1U << entry.forward.at.port % 8);
         }
     }
-    FILE *sockets = fopen("/proc/net/tcp", "re");
-    if (sockets == NULL) {
-        return true;
-    }
-    bool is_found = false;
-    while (!is_found && fgets(line, sizeof(line), sockets) != NULL) {
-        const struct netplan_endpoint at = local_end_of_open_connection(line);
-        is_found = at.address == NETPLAN_RELAYS ||
-                   (at.port != 0 && (relayed[at.port / 8] & 1U << at.port % 8) != 0);
-    }
-    (void)fclose(sockets);
-    return is_found;
+    return proc_list_search("/proc/net/tcp", is_relayed_connection, relayed) != ERR_NOT_FOUND;
 }

@@ -5,6 +5,7 @@
 
 #include "check/check.h"
 #include "net/net.h"
+#include "process/proc_list.h"
 
 #include <errno.h>
 #include <fcntl.h>
@@ -157,17 +158,19 @@ enum err process_lock_take(struct process_lock *lock, const char *path, struct e
     return ERR_OK;
 }
 
+struct lock_search {
+    unsigned long long inode;
+    long pid;
+};
+
 /* One line of /proc/locks (proc(5)): "1: FLOCK  ADVISORY  WRITE 1234 08:01:5678 0 EOF". The device
  * is not compared: some file systems show another one there than stat(2) does. */
-static long holder_in(const char *line, unsigned long long inode)
+static bool names_holder(void *context, const char *line)
 {
-    long pid = 0;
+    struct lock_search *search = context;
     unsigned long long locked = 0;
-    if (sscanf(line, "%*d: FLOCK %*s %*s %ld %*x:%*x:%llu", &pid, &locked) != 2 ||
-        locked != inode) {
-        return 0;
-    }
-    return pid;
+    return sscanf(line, "%*d: FLOCK %*s %*s %ld %*x:%*x:%llu", &search->pid, &locked) == 2 &&
+           locked == search->inode && search->pid != 0;
 }
 
 long process_lock_holder(int dir_fd, const char *name)
@@ -176,17 +179,8 @@ long process_lock_holder(int dir_fd, const char *name)
     if (fstatat(dir_fd, name, &status, AT_SYMLINK_NOFOLLOW) != 0) {
         return 0;
     }
-    FILE *locks = fopen("/proc/locks", "re");
-    if (locks == NULL) {
-        return 0;
-    }
-    char line[256];
-    long pid = 0;
-    while (pid == 0 && fgets(line, sizeof(line), locks) != NULL) {
-        pid = holder_in(line, (unsigned long long)status.st_ino);
-    }
-    (void)fclose(locks);
-    return pid;
+    struct lock_search search = {.inode = status.st_ino};
+    return proc_list_search("/proc/locks", names_holder, &search) == ERR_OK ? search.pid : 0;
 }
 
 void process_lock_release(struct process_lock *lock)

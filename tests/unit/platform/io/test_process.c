@@ -8,6 +8,8 @@
 #include <signal.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/file.h>
+#include <sys/prctl.h>
 #include <sys/stat.h>
 #include <sys/wait.h>
 #include <unistd.h>
@@ -293,6 +295,49 @@ static void lock_ends_with_its_process(void **state)
     process_lock_release(&lock);
 }
 
+/* Takes and releases a lock until the test ends, which moves the other lines of /proc/locks. */
+static pid_t start_changing_locks(void)
+{
+    const int fd = open(in_dir("changing"), O_RDWR | O_CREAT | O_CLOEXEC, 0600);
+    const pid_t pid = fork();
+    assert_true(fd >= 0 && pid >= 0);
+    if (pid == 0) {
+        bool ok = prctl(PR_SET_PDEATHSIG, SIGKILL) == 0;
+        while (ok) {
+            ok = flock(fd, LOCK_EX) == 0 && usleep(1) == 0 && flock(fd, LOCK_UN) == 0 &&
+                 usleep(1) == 0;
+        }
+        _exit(1);
+    }
+    assert_int_equal(close(fd), 0);
+    return pid;
+}
+
+static void holder_is_found_while_other_locks_change(void **state)
+{
+    (void)state;
+    struct process_lock locks[100];
+    char names[COUNT_OF(locks)][16];
+    for (size_t i = 0; i < COUNT_OF(locks); i++) {
+        (void)snprintf(names[i], sizeof(names[i]), "held%zu", i);
+        assert_int_equal(process_lock_take(&locks[i], in_dir(names[i]), NULL), ERR_OK);
+    }
+    const int dir_fd = open(dir, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+    const pid_t changer = start_changing_locks();
+    for (size_t i = 0; i < 100 * COUNT_OF(locks); i++) {
+        assert_int_equal(process_lock_holder(dir_fd, names[i % COUNT_OF(locks)]), getpid());
+    }
+    assert_int_equal(kill(changer, SIGKILL), 0);
+    assert_int_equal(waitpid(changer, NULL, 0), changer);
+    process_lock_release(&locks[0]);
+    assert_int_equal(process_lock_holder(dir_fd, names[0]), 0);
+    for (size_t i = 0; i < COUNT_OF(locks); i++) {
+        process_lock_release(&locks[i]);
+        assert_int_equal(unlinkat(dir_fd, names[i], 0), 0);
+    }
+    assert_int_equal(close(dir_fd), 0);
+}
+
 static void put_text(const char *name, const char *text)
 {
     FILE *file = fopen(in_dir(name), "we");
@@ -324,6 +369,7 @@ static int remove_files(void **state)
                                         "clean",
                                         "lock",
                                         "lock2",
+                                        "changing",
                                         "parent",
                                         "cgroup",
                                         "memory.max",
@@ -354,6 +400,7 @@ int main(void)
         cmocka_unit_test(random_bytes_differ),
         cmocka_unit_test(lock_has_one_holder_who_is_named),
         cmocka_unit_test(lock_ends_with_its_process),
+        cmocka_unit_test(holder_is_found_while_other_locks_change),
         cmocka_unit_test(memory_limit_is_the_lowest_of_the_cgroup_and_its_ancestors),
     };
     return cmocka_run_group_tests(tests, NULL, remove_files);
