@@ -3,6 +3,8 @@
 
 #include "lines/labels.h"
 
+#include <inttypes.h>
+
 struct open_cell {
     struct metric_evaluation *evaluation;
     size_t leaf;
@@ -10,6 +12,20 @@ struct open_cell {
     int64_t slice;
     struct time_slice_aggregate cell;
 };
+
+static int64_t epoch(void)
+{
+    return 0;
+}
+
+static enum err find_no_zone(struct bytes name, struct buf *to)
+{
+    (void)name;
+    (void)to;
+    return ERR_NOT_FOUND;
+}
+
+static const struct ql_clock_and_zone_provider TIME_SOURCE = {epoch, find_no_zone};
 
 static enum err put_cell(struct open_cell *open)
 {
@@ -111,7 +127,8 @@ enum err logql_rig_query(const struct logql_rig *rig, struct bytes query, struct
     struct progress progress = {0};
     struct metric_eval_result result = {0};
     arena_init(&arena, 4096, 4 * 1024 * 1024);
-    enum err err = ql_parse(query, rig->dialect, &arena, &tree, &note);
+    enum err err =
+        ql_parse_with_time_source(&TIME_SOURCE, query, rig->dialect, &arena, &tree, &note);
     if (err == ERR_OK) {
         err = tree.expr == NULL
                   ? err_note_set(&note, ERR_BAD_INPUT, "it asks for lines")
@@ -131,6 +148,52 @@ enum err logql_rig_query(const struct logql_rig *rig, struct bytes query, struct
         CHECK(buf_printf(to, "%s", note.text) == ERR_OK);
     }
     metric_eval_free(evaluation);
+    arena_done(&arena);
+    return err;
+}
+
+static enum err print_line(int64_t time, const struct logql_pipeline_result *line, struct buf *to)
+{
+    TRY(buf_printf(to, "%" PRId64 " ", time));
+    for (size_t i = 0; i < line->text.len; i++) {
+        TRY(buf_printf(to, "%02x", line->text.data[i]));
+    }
+    TRY(buf_printf(to, " "));
+    TRY(labels_print(line->stream, to));
+    TRY(labels_print(line->metadata, to));
+    TRY(labels_print(line->parsed, to));
+    return buf_printf(to, "\n");
+}
+
+enum err logql_rig_select(const struct logql_rig *rig, struct bytes query, struct buf *to)
+{
+    struct arena arena;
+    struct err_note note = {{0}};
+    struct ql_query tree = {0};
+    struct logql_pipeline *pipeline = NULL;
+    arena_init(&arena, 4096, 4 * 1024 * 1024);
+    enum err err =
+        ql_parse_with_time_source(&TIME_SOURCE, query, QL_DIALECT_LOGQL, &arena, &tree, &note);
+    if (err == ERR_OK) {
+        err = tree.log == NULL
+                  ? err_note_set(&note, ERR_BAD_INPUT, "it is a metric query")
+                  : logql_pipeline_new(tree.log, LOGQL_PIPELINE_LINES, NULL, &pipeline, &note);
+    }
+    for (size_t i = 0; i < rig->count && err == ERR_OK; i++) {
+        const struct logql_rig_line *line = &rig->lines[i];
+        struct logql_pipeline_result out = {0};
+        if (logql_pipeline_selects_stream(pipeline, line->labels)) {
+            err = logql_pipeline_run(pipeline, line->labels, &line->line, &out, &note);
+        }
+        if (err == ERR_OK && out.passes) {
+            err = print_line(line->line.time, &out, to);
+        }
+    }
+    if (err != ERR_OK) {
+        buf_clear(to);
+        CHECK(buf_printf(to, "%s", note.text) == ERR_OK);
+    }
+    logql_pipeline_free(pipeline);
     arena_done(&arena);
     return err;
 }

@@ -23,4 +23,9 @@ struct logql_rig {
  * the note, with the error. */
 enum err logql_rig_query(const struct logql_rig *rig, struct bytes query, struct buf *to);
 
+/* Runs a log query on all lines. Appends a row for each line that passes: its time in ns, its text
+ * in hexadecimal, and its stream labels, metadata and parsed labels. Or the note, with the
+ * error. */
+enum err logql_rig_select(const struct logql_rig *rig, struct bytes query, struct buf *to);
+
 #endif

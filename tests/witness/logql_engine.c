@@ -5,9 +5,10 @@
  *   'c'  forget all lines
  *   'l'  time u64 | labels blob | metadata blob | text blob
  *   'q'  dialect u8 | is_backward u8 | start u64 | end u64 | step u64 | query blob
+ *   's'  query blob
  *
  * A query is answered by a row "FAILED SIZE", and so many bytes of logql_rig_query, or of
- * promql_rig_query for PromQL. */
+ * promql_rig_query for PromQL, or of logql_rig_select for 's'. */
 #include "promql_rig.h"
 
 #include <stdio.h>
@@ -25,6 +26,23 @@ static void add_line(struct reader *from, struct buf *lines)
     CHECK(buf_append(lines, bytes_of(&line, sizeof(line))) == ERR_OK);
 }
 
+static void send_answer(enum err err, struct buf *text)
+{
+    printf("%d %zu\n", err != ERR_OK, text->len);
+    CHECK(text->len == 0 || fwrite(text->data, text->len, 1, stdout) == 1);
+    CHECK(fflush(stdout) == 0);
+    buf_done(text);
+}
+
+static void answer_selection(struct reader *from, const struct buf *lines)
+{
+    const struct logql_rig rig = {.lines = (const void *)lines->data,
+                                  .count = lines->len / sizeof(struct logql_rig_line)};
+    struct buf text;
+    buf_init(&text, MEMORY_MAX);
+    send_answer(logql_rig_select(&rig, read_blob(from, MEMORY_MAX), &text), &text);
+}
+
 static void answer_query(struct reader *from, const struct buf *lines)
 {
     struct logql_rig rig = {.lines = (const void *)lines->data,
@@ -39,10 +57,7 @@ static void answer_query(struct reader *from, const struct buf *lines)
     buf_init(&text, MEMORY_MAX);
     enum err err = (rig.dialect == QL_DIALECT_PROMQL ? promql_rig_query : logql_rig_query)(
         &rig, read_blob(from, MEMORY_MAX), &text);
-    printf("%d %zu\n", err != ERR_OK, text.len);
-    CHECK(text.len == 0 || fwrite(text.data, text.len, 1, stdout) == 1);
-    CHECK(fflush(stdout) == 0);
-    buf_done(&text);
+    send_answer(err, &text);
 }
 
 int main(void)
@@ -60,6 +75,8 @@ int main(void)
             add_line(&from, &lines);
         } else if (kind == 'q') {
             answer_query(&from, &lines);
+        } else if (kind == 's') {
+            answer_selection(&from, &lines);
         } else {
             buf_clear(&lines);
             arena_reset(&requests);

@@ -16,6 +16,7 @@ import re
 import struct
 import subprocess
 import sys
+from typing import NamedTuple
 
 LOGQL, PROMQL = 0, 1
 SCRIPTS = "pkg/logql/internal/logqltest/testdata/*.logqltest"
@@ -27,12 +28,28 @@ NUMBER = r"[-+]?(?:[\d.]+(?:e[-+]?\d+)?|inf|nan)"
 # Loki's scripts pass by its distributor, which would detect levels. Metadata comes before detection here.
 LEVEL = ("detected_level", "of the witness")
 
+# Parts of the queries in which Loki drops a line that has an error, or does not run the stage that fails.
+HIDDEN_ERRORS = ("| json | addr = ip(", "| json | addr != ip(", "| logfmt | unpack", '| app="a" | json')
+# Parts of the queries, or of the lines, in which a name that is taken gets another suffix or value in Loki.
+COLLISIONS = ('| json foo="a" | json foo="b"', "| drop foo_extracted | json foo", "| logfmt foo, foo_extracted, bar", "| drop name |",
+              'k="s", k_extracted="sext"', '{"a":{"":1}')
+
 # Why an answer may differ: the reason, and whether it applies to an evaluation.
 REASONS = [
-    ("approx_topk is left out", lambda e: "approx_topk is not" in e.refusal),
+    ("approximate functions are left out", lambda e: re.search(r"approx_\w+ is not", e.refusal)),
     ("a label without a value is no label", lambda e: not e.refusal and e.expects('=""')),
     ("numbers are decimal", lambda e: "decimal number, found 0x" in e.refusal.lower()),
-    ("__error__ is a label like any other", lambda e: "| __error__ > 0" in e.query),
+    ("Loki's limits for a tenant do not exist", lambda e: e.must_fail and e.expects("limits max_query_")),
+    ("a call with the wrong number of arguments is rejected", lambda e: "wrong number of arguments" in e.refusal and "| now}}" in e.query),
+    ("a line with an error fails a metric query", lambda e: e.refusal.startswith("pipeline error") and (
+        re.search(r'__error__(!=|=~|!~|="\w)', e.query) or any(part in e.query for part in HIDDEN_ERRORS))),
+    ("__error__ is a label like any other", lambda e: any(
+        part in e.query for part in ("| __error__ > 0", "e=__error__", "sum by (__error__)", '| __error_details__="" [1m]) by'))),
+    ("metadata cannot set __error__", lambda e: e.has_loaded("[metadata __error__=") and '{app="a"}' in e.query),
+    ("a pattern's first text may be anywhere", lambda e: re.search(r'[|!]> "\w', e.query)),
+    ("parsers keep U+FFFD", lambda e: e.has_loaded("\ufffd") or e.has_loaded("\\ufffd")),
+    ("names collide in another way", lambda e: any(part in e.query or e.has_loaded(part) for part in COLLISIONS)),
+    ("a variance is rounded at the 16th digit of its values", lambda e: e.query.startswith("std") and e.has_loaded("v=10000000000000002")),
 ]
 
 
@@ -51,6 +68,24 @@ def series_of(text):
         name = json.loads(name) if name.startswith('"') else name
         labels.update({name: json.loads(value, strict=False)} if value else {"__name__": name})
     return labels, text[found.end():].strip()
+
+
+class Entry(NamedTuple):
+    time: int
+    text: str
+    stream: dict[str, str]
+    metadata: dict[str, str]
+    parsed: dict[str, str]
+
+
+def entry_of(row: str) -> Entry:
+    """Reads a line that a script loads or expects."""
+    stream, rest = series_of(row)
+    found = re.fullmatch(r'(["`])(.*?)\1\s*@\s*(\S+)(.*)', rest)
+    assert found, row
+    clauses = dict(re.findall(rf'\[(metadata|parsed)((?:{STRING}|[^]"])*)\]', found[4]))
+    metadata, parsed = (series_of("{" + clauses.get(kind, "") + "}")[0] for kind in ("metadata", "parsed"))
+    return Entry(nanoseconds(found[3]), found[2], stream, metadata, parsed)
 
 
 def values_of(text):
@@ -82,19 +117,24 @@ def encoded(labels):
 class Engine:
     def __init__(self, path):
         self.process = subprocess.Popen([path], stdin=subprocess.PIPE, stdout=subprocess.PIPE)
+        self.loaded: list[str] = []
 
     def send(self, request):
         self.process.stdin.write(struct.pack("<I", len(request)) + request)
 
     def clear(self):
         self.send(b"c")
+        self.loaded.clear()
 
     def add(self, time, labels, metadata, text):
         self.send(b"l" + struct.pack("<q", time) + encoded(labels) + encoded(metadata) + blob(text.encode()))
 
     def query(self, dialect, is_backward, grid, query):
         """Whether the query failed, and the engine's text."""
-        self.send(b"q" + struct.pack("<BBqqq", dialect, is_backward, *grid) + blob(query.encode()))
+        return self.ask(b"q" + struct.pack("<BBqqq", dialect, is_backward, *grid) + blob(query.encode()))
+
+    def ask(self, request: bytes) -> tuple[int, str]:
+        self.send(request)
         self.process.stdin.flush()
         failed, size = map(int, self.process.stdout.readline().split())
         return failed, self.process.stdout.read(size).decode(errors="replace")
@@ -111,15 +151,25 @@ class Engine:
             result.append((None if row.startswith("scalar") else dict(labels.items() - {LEVEL}), points))
         return "", result
 
+    def select(self, query: str) -> tuple[str, list[Entry]]:
+        """Returns the error of a log query or "", and its entries at all times."""
+        failed, text = self.ask(b"s" + blob(query.encode()))
+        entries = []
+        for row in [] if failed else text.splitlines():
+            time, line, rest = row.split(" ", 2)
+            stream, rest = series_of(rest)
+            metadata, rest = series_of(rest)
+            entries.append(Entry(int(time), bytes.fromhex(line).decode(errors="replace"), stream,
+                                 dict(metadata.items() - {LEVEL}), series_of(rest)[0]))
+        return text if failed else "", entries
+
     def load_lines(self, row):
-        labels, rest = series_of(row)
-        _, text, start, rest = re.fullmatch(r'(["`])(.*?)\1\s*@\s*(\S+)(.*)', rest).groups()
-        repeat = re.search(r"\[repeat every\s+(\S+)\s+for\s+(\d+)\s*\]", rest)
-        metadata = dict([LEVEL])
-        metadata.update(series_of("{" + rest.partition("[metadata")[2] + "}")[0])
+        self.loaded.append(row)
+        entry = entry_of(row)
+        repeat = re.search(r"\[repeat every\s+(\S+)\s+for\s+(\d+)\s*\]", row)
         for i in range(int(repeat[2]) if repeat else 1):
-            time = nanoseconds(start) + (i * nanoseconds(repeat[1]) if repeat else 0)
-            self.add(time, labels, metadata, text.replace("{{.i}}", str(i)))
+            time = entry.time + (i * nanoseconds(repeat[1]) if repeat else 0)
+            self.add(time, entry.stream, dict([LEVEL]) | entry.metadata, entry.text.replace("{{.i}}", str(i)))
 
 
 class Evaluation:
@@ -135,6 +185,9 @@ class Evaluation:
     def expects(self, text):
         return any(text in row for row in self.rows)
 
+    def has_loaded(self, text: str) -> bool:
+        return any(text in row for row in self.engine.loaded)
+
     def expected(self):
         start, _, step = self.grid
         result = []
@@ -142,7 +195,7 @@ class Evaluation:
             raw = re.match(r"expect range vector from (\S+) to \S+ step (\S+)", row)
             if raw:
                 start, step = nanoseconds(raw[1]), nanoseconds(raw[2])
-            elif not re.match(r"expect\w* |skip ", row):
+            elif not re.match(r"expect\w* |skip |limits ", row):
                 labels, rest = (None, row) if re.match(rf"{NUMBER}(\b|x)", row, re.IGNORECASE) else series_of(row)
                 points = {(start + i * step) // 10**6: value for i, value in enumerate(values_of(rest))}
                 result.append((labels, {time: value for time, value in points.items() if value is not None}))
@@ -158,6 +211,29 @@ class Evaluation:
         if not self.is_ordered:
             sides = [sorted(side, key=lambda series: sorted((series[0] or {}).items())) for side in sides]
         return len(sides[0]) == len(sides[1]) and all(map(same_series, *sides))
+
+
+class Selection(Evaluation):
+    """A log query. The order of entries is not compared, because the search sorts them, not the pipeline."""
+
+    def __init__(self, engine: Engine, head: str, rows: list[str]) -> None:
+        found = re.fullmatch(r"eval select from (\S+) to (\S+) \w+\s+(.*)", head)
+        assert found, head
+        super().__init__(engine, f"eval range from {found[1]} to {found[2]} step 1s {found[3]}", rows)
+
+    def agrees(self, is_backward: bool) -> bool:
+        self.refusal, entries = self.engine.select(self.query)
+        if self.must_fail or self.refusal:
+            return self.must_fail == bool(self.refusal)
+        self.result = [entry for entry in entries if self.grid[0] <= entry.time < self.grid[1]]
+        expected = [entry_of(row) for row in self.rows if row.startswith("{")]
+        return sorted(map(comparable, self.result)) == sorted(map(comparable, expected))
+
+
+def comparable(entry: Entry) -> str:
+    """Leaves out the wording of errors, which is each program's own."""
+    parsed = {name: value for name, value in entry.parsed.items() if name != "__error_details__"}
+    return json.dumps(entry._replace(parsed=parsed), sort_keys=True)
 
 
 def same_series(ours, theirs):
@@ -187,7 +263,7 @@ def run_script(engine, path, counts):
             for row in rows:
                 engine.load_lines(row)
         else:
-            one = Evaluation(engine, head, rows)
+            one = (Selection if head.startswith("eval select") else Evaluation)(engine, head, rows)
             verdict = "agree" if one.agrees(False) and one.agrees(True) else next(
                 (reason for reason, applies in REASONS if applies(one)), "DIFFER")
             counts[verdict] += 1

@@ -105,12 +105,30 @@ bool logfmt_next(struct logfmt_scan *scan)
     return true;
 }
 
+/* Returns the text with ' in place of each \', which logfmt allows and JSON does not. */
+static struct bytes unescape_apostrophes(struct bytes text, struct line_fields *fields)
+{
+    uint8_t *copy = bytes_find(text, '\'') < text.len ? fields_alloc(fields, text.len) : NULL;
+    size_t len = 0;
+    if (copy == NULL) {
+        return text;
+    }
+    for (size_t at = 0; at < text.len; at++) {
+        if (text.data[at] == '\\' && at + 1 < text.len && text.data[++at] != '\'') {
+            copy[len++] = '\\';
+        }
+        copy[len++] = text.data[at];
+    }
+    return bytes_of(copy, len);
+}
+
 /* Decodes the escape sequences in the current value. If one is invalid, sets `scan->error` and
  * returns false. */
 static bool unescape_value(struct logfmt_scan *scan, struct line_fields *fields)
 {
     if (scan->has_escapes) {
-        struct bytes quoted = bytes_of(scan->value.data - 1, scan->value.len + 2);
+        struct bytes quoted =
+            unescape_apostrophes(bytes_of(scan->value.data - 1, scan->value.len + 2), fields);
         uint8_t *scratch = fields_alloc(fields, quoted.len);
         struct json_scan string =
             json_scan_of(bytes_of(quoted.data, scratch ? quoted.len : 0), scratch);
@@ -165,7 +183,7 @@ static bool run_logfmt_by_name(const struct pipeline_step *step, struct line_fie
     const struct logfmt_extraction *wanted = step->data;
     bool is_found[PLAN_ASSIGNS_MAX] = {false};
     for (size_t i = 0; i < step->count; i++) {
-        if (fields_add_suffix_if_name_taken(fields, wanted[i].field) == wanted[i].field) {
+        if (fields->list[wanted[i].field].source == FIELD_UNSET) {
             fields_set(fields, wanted[i].field, bytes_of(NULL, 0));
         }
     }

@@ -230,12 +230,14 @@ static void parsers_make_labels(void **state)
     static const struct row rows[] = {
         {"| logfmt", "a-b=1 9x=2 d=1 d=2 m=\"x y\" e= f größe=3", "_9x=2,a_b=1,d=1,gr__e=3,m=x y"},
         {"| logfmt", "q=\"a\\\"b\\u00e4\" bad=\"\\q\" z=1", "q=a\"bä,z=1"},
+        {"| logfmt", "a=\"o\\'b\" b=\"\\\\'\" c=\"\\\\\\'\\n\"", "a=o'b,b=\\',c=\\'\n"},
         {"| logfmt", "a=1 b=x=y =3 c\"d e=5 f=\"open", "a=1,e=5"}, {"| logfmt", "", ""},
         {"| logfmt", "a= a=2", "a=2"}, {"| logfmt --keep-empty", "a= a=2", ""},
         {"| logfmt --strict", "a=1 b=x=y e=5", "__error__=LogfmtParserErr,__error_details__="
          "logfmt syntax error at pos 8 : unexpected '=',a=1"},
         {"| logfmt --strict | drop __error_details__", "a=\"\\", "__error__=LogfmtParserErr"},
         {"| logfmt a, n=\"x-y\", o", "a=1 b=2 x-y=3 a=4", "a=1,n=3"},
+        {"| label_format a=`old` | logfmt a, b", "b=2", "a=old,b=2"},
         {"| logfmt host", "host=1", "host_extracted=1"},
         {"| logfmt", "__error__=x", "__error___extracted=x"},
         {"| json", "{\"a\":{\"b\":1,\"c\":{\"9\":true}},\"n\":null,\"l\":[1],\"f\":-1.5e3,\" k.x \":\"\\t\"}",
