@@ -21,7 +21,8 @@ export const status = {
   /* Waiting */
   'waiting for its sidecars': '正在等待 Sidecar',
   'waiting before the first request to its page': '首次请求页面前正在等待',
-  'the server was not started as root, or nftables is not installed': '服务器不是以 root 身份启动的，或者未安装 nftables',
+  'nftables is not installed': '未安装 nftables',
+  'the node does not isolate processes; flotilla node doctor says why': '该节点没有隔离进程；flotilla node doctor 会说明原因',
   'the process does not run as its service\'s own user': '该进程没有以其服务专属的用户运行',
   'the node\'s address is not an IPv4 address': '该节点的地址不是 IPv4 地址',
   'waiting for a free port from {0} to {1} (--fleet-ports)': '正在等待 {0} 到 {1} 之间的空闲端口（--fleet-ports）',

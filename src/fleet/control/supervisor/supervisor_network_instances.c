@@ -352,7 +352,9 @@ static const char *explain_missing_filter(const struct supervised_instance *it)
     const struct supervisor *s = it->supervisor;
     const bool is_process = !manifest_is_container(&it->manifest);
     if (is_process && !can_filter_processes(s)) {
-        return "the server was not started as root, or nftables is not installed";
+        return spawner_can_mount(s->deps.spawner)
+                   ? "nftables is not installed"
+                   : "the node does not isolate processes; flotilla node doctor says why";
     }
     if (is_process && !it->memo.has_own_user) {
         return "the process does not run as its service's own user";
