@@ -224,11 +224,17 @@ def a_project_token_reaches_only_its_project() -> None:
     submit("legacy", {"next": JOB}, status=403, token=narrow, remove=["taken"])
 
 
+def root_manages_pushes_without_acls() -> None:
+    with SecuredNode(pathlib.Path(sys.argv[1]).resolve()) as plain:
+        has(plain.run("git", "init", "notes"), "/git/notes.git")
+        plain.run("git", "rm", "notes")
+
+
 CASES = [a_submission_is_stored_whole_or_not_at_all, new_services_refer_to_each_other_and_reserve_their_names_and_hosts,
          a_dry_run_and_the_history_show_the_changes, a_lock_and_a_newer_commit_stop_a_deployment,
          a_rollback_keeps_databases_and_removes_auth_only_on_request, a_rollback_keeps_the_auth_of_a_failed_release_and_of_a_moved_route,
          a_rollback_removes_private_paths_only_on_request, after_warns_of_a_name_that_no_file_has_deployed, a_project_token_reaches_only_its_project,
-         a_gateway_rollback_neither_opens_nor_breaks_a_route_unasked]
+         a_gateway_rollback_neither_opens_nor_breaks_a_route_unasked, root_manages_pushes_without_acls]
 
 if __name__ == "__main__":
     site = SecuredNode(pathlib.Path(sys.argv[1]).resolve())

@@ -1,6 +1,7 @@
 /* Implements the `flotilla git` commands, which set up `git push` and show its builds. */
 #include "bytes/buf_local.h"
 #include "cli_common/cli_common.h"
+#include "fleet_cli/fleet_cli.h"
 #include "json_in/json_member.h"
 #include "manifest/manifest_project.h"
 #include "project_cli/project_cli.h"
@@ -242,28 +243,28 @@ static int show_or_replace_settings(const struct cli_work *work)
 
 /* clang-format off */
 #define AT(field) offsetof(struct git_options, field)
-static const struct flag FLAGS[] = {CLI_FLAGS_COMMON};
-static const struct flag FLAGS_REMOVE[] = {CLI_FLAG_YES, CLI_FLAGS_COMMON};
+static const struct flag FLAGS[] = {CLI_FLAGS_FLEET};
+static const struct flag FLAGS_REMOVE[] = {CLI_FLAG_YES, CLI_FLAGS_FLEET};
 static const struct flag FLAGS_CREATE[] = {
     {"host", FLAG_TEXT, "NAME", "Serve a repository without a service file at this host, and its previews below it", AT(host)},
     {"database", FLAG_TEXT, "NAME:VERSION", "Give a repository without a service file this database, such as postgres:17", AT(database)},
     {"branches", FLAG_TEXT, "BRANCH=ENV,...", "Deploy these branches to these environments (default main=production,master=production,*=pr-*)", AT(branches)},
     {"file", FLAG_TEXT, "PATH", "Use this service file of the repository (default flotilla.yaml)", AT(file)},
     {"image", FLAG_TEXT, "IMAGE", "Run the commands of \"prepare\" in this image (default: one for their language)", AT(image)},
-    CLI_FLAGS_COMMON};
+    CLI_FLAGS_FLEET};
 
 static const struct cli_command COMMANDS[] = {
     {"git create", "PROJECT", "Let a project accept git push, and print its address",
      "Run the command again to change a setting. An empty value restores the default.\n",
      "  flotilla git init shop --host shop.example.com\n"
      "  flotilla git init shop --branches 'main=staging,release=production,*=pr-*'\n",
-     FLAGS_OF(FLAGS_CREATE), CLI_ACTION(create_project, 1, 1)},
+     FLAGS_OF(FLAGS_CREATE), CLI_PRIVILEGED_ACTION(create_project, 1, 1)},
     {"git ls", "", "List the projects that accept git push", "", "  flotilla git ls --json\n",
      FLAGS_OF(FLAGS), CLI_ACTION(list_projects, 0, 0)},
     {"git rm", "PROJECT", "Stop accepting pushes for a project",
      "Deletes its push settings and the records of its builds. Its services keep running.\n",
      "  flotilla git rm shop\n",
-     FLAGS_OF(FLAGS_REMOVE), CLI_ACTION(remove_project, 1, 1)},
+     FLAGS_OF(FLAGS_REMOVE), CLI_PRIVILEGED_ACTION(remove_project, 1, 1)},
     {"git builds", "PROJECT [NUMBER]", "List a project's builds, or follow the output of one",
      "With NUMBER, exits with code 1 unless the build succeeds.\n",
      "  flotilla git builds shop\n"
@@ -271,13 +272,13 @@ static const struct cli_command COMMANDS[] = {
      FLAGS_OF(FLAGS), CLI_ACTION(show_builds, 1, 2)},
     {"git cancel", "PROJECT NUMBER", "Stop a build before its deployment begins", "",
      "  flotilla git cancel shop 7\n",
-     FLAGS_OF(FLAGS), CLI_ACTION(cancel_build, 2, 2)},
+     FLAGS_OF(FLAGS), CLI_PRIVILEGED_ACTION(cancel_build, 2, 2)},
     {"git settings", "[JSON|@FILE|-]", "Show or replace the mirrors, proxies and limits of all builds",
      "The settings are one JSON object, with the keys variables, files, registries, images, allow, cpu,\n"
      "memory, disk, time, push_size, parallel and cgroups. Every build can read them.\n",
      "  flotilla git settings\n"
      "  flotilla git settings @builds.json\n",
-     FLAGS_OF(FLAGS), CLI_ACTION(show_or_replace_settings, 0, 1)},
+     FLAGS_OF(FLAGS), CLI_PRIVILEGED_ACTION(show_or_replace_settings, 0, 1)},
 };
 
 static const struct cli_topic TOPIC = {"deploy", CLI_ROWS(COMMANDS)};
