@@ -8,7 +8,7 @@ import json
 import pathlib
 import sys
 
-from ssh_machines import Site  # puts tests/lib on the path
+from ssh_machines import TUNNEL, Site  # puts tests/lib on the path
 
 import rig
 from rig import check, wait_until
@@ -149,7 +149,12 @@ def a_running_machine_is_removed():
 
 def a_machine_that_was_installed_again_replaces_itself():
     site.boot(4)
-    has(laptop("flotilla cluster replace root@m4 root@m4 --no-runtimes"), "3 nodes, 3 voters: the cluster tolerates one node failure")
+    replace = "flotilla cluster replace root@m4 root@m4 --no-runtimes"
+    output = laptop(replace, 1)  # the firewall of m3 was opened only for the first two machines
+    has(output, "root@m4 cannot connect to 10.0.0.3:8300")
+    check(output.count("cannot connect") == 1, f"the former node's tunnel is taken for a firewall: {output}")
+    m[3].sh("\n".join(line for line in output.splitlines() if line.startswith("    nft ")))
+    has(laptop(replace), "3 nodes, 3 voters: the cluster tolerates one node failure")
     serves_hello(4)
 
 
@@ -181,6 +186,8 @@ def the_ports_of_services_are_open_to_members_only():
     laptop("flotilla deploy -", given=HELLO)
     serves_hello(2)
     m[3].install(PACKAGE)
+    m[3].sh(f"apt-get install -qy --no-install-recommends nftables {' '.join(TUNNEL)}")  # the members accept no clear text
+    m[3].sh("ip link add probe type wireguard && ip link delete probe || systemctl enable --now flotilla-wireguard")
     m[3].sh(f"flotilla join {m[1].public} --secret-file -", given=m[1].sh("cat /etc/flotilla/secret"))
     wait_until("a member that has joined by hand is allowed", lambda: connects(m[3], port), 60, 1)
     laptop("flotilla members remove 3 --yes")

@@ -97,7 +97,8 @@ def fill_caches(with_spring: bool) -> None:
         for name, text in SPRING.items():
             (CACHE / "spring" / name).parent.mkdir(parents=True, exist_ok=True)
             (CACHE / "spring" / name).write_text(text)
-        subprocess.run(["mvn", "--quiet", f"-Dmaven.repo.local={CACHE.resolve()}/maven", "package", "-DskipTests"], cwd=CACHE / "spring", check=True)
+        # The laptop has Debian's Maven, which needs other artifacts than a newer one on the path.
+        subprocess.run(["/usr/bin/mvn", "--quiet", f"-Dmaven.repo.local={CACHE.resolve()}/maven", "package", "-DskipTests"], cwd=CACHE / "spring", check=True)
 
 
 class Newcomer(Site):
@@ -109,12 +110,12 @@ class Newcomer(Site):
 
     def __enter__(self) -> "Newcomer":
         try:
-            self.tool("fetch", "python3-venv", "maven", "default-jdk-headless")
+            self.tool("fetch", self.field("Depends"), "python3-venv", "maven", "default-jdk-headless")
             self.laptop = self.machines[LAPTOP] = Machine(self, LAPTOP)
             self.set_up_laptop()
             for number, release in enumerate(DEBIAN.values(), 1):
                 self.env["DEBIAN"] = release
-                self.tool("fetch", *(choice.split()[0] for choice in self.field("Recommends").split(", ")), *RUNTIMES, *TUNNEL)
+                self.tool("fetch", self.field("Depends"), self.field("Recommends"), *RUNTIMES, *TUNNEL)
                 self.boot(number)
             self.set_up_internet()
         except BaseException:

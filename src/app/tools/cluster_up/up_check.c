@@ -422,6 +422,25 @@ static bool reaches(struct up *up, const json_t *probes, const struct up_machine
             strstr(result, up->run_id) == NULL);
 }
 
+/* True for a machine that was installed again, and whose former node is still a member. */
+static bool has_address_of_lost_member(struct up *up, const struct up_machine *machine)
+{
+    bool found = false;
+    JSON_IN_FOREACH (member, json_object_get(up->first->status, "members")) {
+        found |= strcmp(up_member_host(up, member), machine->peer_host) == 0;
+    }
+    return found && !has_data(machine);
+}
+
+/* The service ports cannot be tested to or from a machine that was installed again. The members
+ * still send that traffic through the tunnel of its former node. */
+static bool can_be_probed(struct up *up, const struct up_machine *source,
+                          const struct up_machine *target, const char *port_key)
+{
+    return strcmp(port_key, "last_service_port") != 0 ||
+           !(has_address_of_lost_member(up, source) || has_address_of_lost_member(up, target));
+}
+
 /* Returns the machines that cannot connect to the port of `target` at `host`, or "". */
 static const char *blocked_machines(struct up *up, const json_t *probes,
                                     const struct up_machine *target, const char *host,
@@ -430,7 +449,7 @@ static const char *blocked_machines(struct up *up, const json_t *probes,
     const char *names = "";
     UP_MACHINES_FOREACH(source, up)
     {
-        if (source != target &&
+        if (source != target && can_be_probed(up, source, target, port_key) &&
             !reaches(up, json_array_get(probes, (size_t)(source - up->machines)), target, host,
                      port_key)) {
             names = up_list_add(up, names, source->name);
