@@ -2,7 +2,7 @@
 // assembles the standalone server of Next.js, and with --bun, also adds Bun. With --find-node DIR, only prints the
 // directory of the Node.js that the project needs, unless the running one fits. Run by flotilla deploy.
 'use strict';
-const { execFileSync } = require('node:child_process');
+const { execFileSync, spawnSync } = require('node:child_process');
 const crypto = require('node:crypto');
 const fs = require('node:fs');
 const os = require('node:os');
@@ -13,6 +13,7 @@ const CACHE = path.join(process.env.XDG_CACHE_HOME || path.join(os.homedir(), '.
 const MIRROR = process.env.NODEJS_ORG_MIRROR || 'https://nodejs.org/dist';
 const ARCHITECTURES = { x86_64: 'x64', aarch64: 'arm64' };
 const OLDEST_MAJOR = 18; // for this script and gateway.cjs
+const FIRST_MAJOR_WITH_LIBATOMIC = 25;
 const DOWNLOAD_TIMEOUT_MS = 600_000;
 
 class DownloadError extends Error {}
@@ -152,6 +153,18 @@ function warnOfAddons(app, machine) {
   if (addon) console.warn(`Warning: ${addon} was installed for ${os.machine()}, and may not load on ${machine}. If the service needs it, use a Dockerfile.`);
 }
 
+/* Newer versions of Node.js need libatomic, which a minimal server lacks. env.sh uses the copy only on such a server. */
+function addLibatomic(binary, directory, machine) {
+  if (machine !== os.machine()) {
+    if (parse(process.version)[0] < FIRST_MAJOR_WITH_LIBATOMIC) return;
+    console.warn(`Warning: Node.js ${process.version} needs libatomic, which cannot be included for ${machine}. Install the package libatomic1 on those nodes.`);
+    return;
+  }
+  const listed = spawnSync('ldd', [binary], { encoding: 'utf8' }).stdout || '';
+  const found = /libatomic\.so\.1 => (\/\S+)/.exec(listed);
+  if (found) fs.cpSync(found[1], path.join(directory, 'lib/libatomic.so.1'), { dereference: true });
+}
+
 async function main() {
   if (process.argv[2] === '--find-node') return console.log(await findBuildNode(process.argv[3]));
   const range = readRange('.');
@@ -165,6 +178,7 @@ async function main() {
     const binary = await findReleaseNode(machine);
     if (!binary) continue;
     fs.cpSync(binary, path.join(app, BUILD, `node-${machine}/node`), { dereference: true });
+    addLibatomic(binary, path.join(app, BUILD, `node-${machine}`), machine);
     console.log(`The release includes Node.js ${process.version} for ${machine}.`);
   }
 }

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""The helpers of presets that keep data: keep.sh and first-start.sh. helpers_test.py PROGRAM [CASE...]."""
+"""The shell scripts of presets: keep.sh, first-start.sh and env.sh. helpers_test.py PROGRAM [CASE...]."""
 
 import os
 import pathlib
@@ -141,9 +141,19 @@ def sql_scripts_run_until_a_start_has_succeeded() -> None:
         check(not runs_scripts() and (directory / "data/app.mv.db").exists(), "the records are lost")
 
 
+def node_gets_its_bundled_library_only_if_it_cannot_start() -> None:
+    bundle = f".flotilla/build/node-{os.uname().machine}"
+    for requirement, uses_copy in ('test -n "$LD_LIBRARY_PATH"', True), ("true", False):
+        release = new_directory({f"{bundle}/node": f"#!/bin/sh\n{requirement}\n", f"{bundle}/lib/libatomic.so.1": ""})
+        (release / bundle / "node").chmod(0o755)
+        script = f'. {PRESETS / "env.sh"} && node && echo "$LD_LIBRARY_PATH"'
+        output = subprocess.check_output(["sh", "-c", script], cwd=release, env={"PATH": os.defpath}, text=True)
+        equal(output.strip(), f"{release}/{bundle}/lib" if uses_copy else "")
+
+
 CASES = [a_release_updates_only_what_the_program_has_not_changed, a_conflict_in_code_fails_until_the_user_decides, a_deleted_installer_does_not_return,
          data_outlasts_the_repositorys_version_of_it, a_path_may_change_its_kind, a_rollback_follows_an_interrupted_update, a_restart_needs_no_disk_space,
-         sql_scripts_run_until_a_start_has_succeeded]
+         sql_scripts_run_until_a_start_has_succeeded, node_gets_its_bundled_library_only_if_it_cannot_start]
 
 if __name__ == "__main__":
     sys.exit(run_cases([case for case in CASES if not sys.argv[2:] or case.__name__ in sys.argv[2:]]))

@@ -195,6 +195,13 @@ def a_newer_node_is_supplied_or_reported() -> None:
         server.shutdown()
 
 
+def missing_libatomic_is_reported_for_another_architecture() -> None:
+    directory = init({"package.json": package(start="node a.js")})[0]
+    write(directory.parent, {"cache/flotilla/node-v26.0.0-linux-other/bin/node": "", "version.cjs": "Object.defineProperty(process, 'version', {value: 'v26.0.0'})"})
+    done = shell(directory, "node --require ../version.cjs .flotilla/prepare.cjs", FLOTILLA_ARCHITECTURES="other", NODEJS_ORG_MIRROR="file:///absent")
+    check("Install the package libatomic1" in done.stderr and "includes Node.js v26.0.0 for other" in done.stdout, done)
+
+
 def generated_files_are_writable_and_data_gets_a_volume() -> None:
     code = "fs.writeFileSync('./public/' + name, text); const store = options.path || './data'; fs.mkdir(store);"
     file = service_file({"package.json": package("terser", start="node a.js"), "a.js": code})
@@ -231,7 +238,7 @@ CASES = [the_start_command_of_railway_is_used, nx_builds_only_a_project_with_a_b
          a_server_gets_a_production_command, a_site_is_built_for_the_top_of_its_host, the_lock_file_selects_the_package_manager_and_its_version,
          a_server_gets_the_front_end_that_it_serves, shared_packages_are_built_in_the_order_of_their_dependencies, the_applications_of_nx_are_services,
          variables_are_connected_or_listed, sveltekit_gets_its_node_adapter, the_links_of_a_standalone_server_stay_valid,
-         a_newer_node_is_supplied_or_reported]
+         a_newer_node_is_supplied_or_reported, missing_libatomic_is_reported_for_another_architecture]
 
 if __name__ == "__main__":
     with tempfile.TemporaryDirectory() as HOME:
