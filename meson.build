@@ -64,11 +64,12 @@ if profile == 'release'
 elif profile == 'dev'
   c_args += ['-Werror', '-O1', '-fsanitize=address,undefined', '-fno-sanitize-recover=all']
   # Tests start the program thousands of times. Half of a start was to move the sanitizers' 400,000 pointers, and to
-  # load and search for leaks a second library of theirs.
-  link_args += ['-fsanitize=address,undefined', '-no-pie'] + (cc.get_id() == 'gcc' ? ['-static-libubsan'] : [])
+  # load and search for leaks a second library of theirs. With the shared libasan, the search for uses of a stack frame after
+  # its return also looks up a thread-local variable in most calls, which makes unit tests and simulators a quarter slower.
+  link_args += ['-fsanitize=address,undefined', '-no-pie'] + (cc.get_id() == 'gcc' ? ['-static-libasan', '-static-libubsan'] : [])
 elif profile == 'tsan'
   c_args += ['-Werror', '-O1', '-fsanitize=thread']
-  link_args += ['-fsanitize=thread']
+  link_args += ['-fsanitize=thread'] + (cc.get_id() == 'gcc' ? ['-static-libtsan'] : [])
 elif profile == 'fuzz'
   c_args += ['-Werror', '-fsanitize=address,undefined,fuzzer-no-link', '-fno-sanitize-recover=all']
   link_args += ['-fsanitize=address,undefined']

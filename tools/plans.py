@@ -7,8 +7,6 @@ import pathlib
 import random
 from collections.abc import Sequence
 
-import tiers
-
 ROOT = pathlib.Path(__file__).resolve().parent.parent
 SUITES = ("gate", "unit", "sim", "wire", "explore", "instructions", "chaos", "fuzz-smoke")
 
@@ -19,7 +17,7 @@ class Build:
     profile: str
     compiler: str = "gcc"
     options: tuple[str, ...] = ()  # for Meson, when the directory is new
-    threads_in: str | None = None  # if set, only the unit tests whose programs in that directory can create a thread run here
+    threads_in: "Build | None" = None  # if set, only the unit tests whose programs in that build can create a thread run here
 
     @property
     def label(self) -> str:
@@ -48,7 +46,6 @@ class Plan:
     subsystems: Sequence[str] = ()  # if any, only their tests run
     builds_everything: bool = False  # DEV also compiles the programs that no test runs, such as the benchmarks
     runs_every_test: bool = False  # a line of tests/skipped.txt that matches no test is then an error
-    long_checks: Sequence[tiers.Entry] = ()  # they run before the last step, one after another
 
     def includes(self, step: Step, name: str, suites: Sequence[str]) -> bool:
         """Returns whether the step runs the test that has this name and these Meson suites."""
@@ -61,7 +58,7 @@ class Plan:
 LINES_ONLY = "-Dc_args=-g1"
 RELEASE = Build("build", "release", options=(LINES_ONLY,))
 DEV = Build("build-dev", "dev", options=(LINES_ONLY,))
-TSAN = Build("build-tsan", "tsan", options=(LINES_ONLY,), threads_in=DEV.folder)
+TSAN = Build("build-tsan", "tsan", options=(LINES_ONLY,), threads_in=DEV)
 PACKAGE = Build("build-package", "release")  # configured by `make check NAME=package-wire`; its flotilla is the package's binary
 # Optimising would take longer than everything that runs there.
 FUZZ = Build("build-clang", "fuzz", "clang", (LINES_ONLY, "-Doptimization=0"))
@@ -109,16 +106,16 @@ ALL = Plan(budget_s=75 * 60, builds_everything=True, runs_every_test=True, steps
 QUICK = Plan(budget_s=DEFAULT.budget_s, steps=[GATE, UNIT])
 PACKAGED_WIRE = Plan(budget_s=25 * 60, steps=[Step(PACKAGE, "wire", 1300, per_core=4)])
 WIRE_SHARES = 8  # as in tests/wire/meson.build
-LINTED_COMMIT = "6dc465b18eef12190988b61a9159cfeac8264d58"  # CI's clang-tidy has accepted its files; move it forward when the lint gate becomes slow
+LINTED_COMMIT = "9517f999054f4e271507b82daeca2b9a76adb61e"  # CI's clang-tidy has accepted its files; move it forward when the lint gate becomes slow
 
 
 def ci_plan(seed: int) -> Plan:
-    """Runs every test once, within 55 minutes on two cores. The seed chooses a share of the wire tests for each sanitizer, and long checks.
+    """Runs every test once. The seed chooses a share of the wire tests for each sanitizer.
 
     The suites that wait most come first, so that the sanitized build uses the time that they leave idle.
     """
     share, thread_share = f"share{seed % WIRE_SHARES}", f"thread_share{(seed + WIRE_SHARES // 2) % WIRE_SHARES}"
-    return Plan(budget_s=55 * 60, builds_everything=True, runs_every_test=True, long_checks=tiers.rotation(seed), steps=[
+    return Plan(budget_s=55 * 60, builds_everything=True, runs_every_test=True, steps=[
         dataclasses.replace(GATE, leaves_idle_time=True, env=(("FLOTILLA_LINT_SINCE", LINTED_COMMIT),)),
         EXPLORE,
         INSTRUCTIONS,
@@ -143,7 +140,7 @@ def parse_arguments(arguments: Sequence[str] | None = None) -> argparse.Namespac
     parser = argparse.ArgumentParser(prog="./test", description="Build and run the tests; see docs/internals/testing.md.")
     tier = parser.add_mutually_exclusive_group()
     tier.add_argument("--all", action="store_true",
-                      help="add clang-tidy, all wire tests with sanitizers, ThreadSanitizer, random seeds, instruction counts, chaos and fuzzing")
+                      help="add clang-tidy, all wire tests with sanitizers, ThreadSanitizer, random seeds, instruction counts, chaos, some long checks and fuzzing")
     tier.add_argument("--ci", action="store_true",
                       help="run every test once, as CI does; the seed chooses the wire tests that run with sanitizers, and some long checks")
     tier.add_argument("--quick", action="store_true", help="run only the gates and unit tests")

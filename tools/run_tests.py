@@ -25,13 +25,11 @@ import time
 
 import background
 import plans
-import tiers
 import touched
 
 ROOT = pathlib.Path(__file__).resolve().parent.parent
 CORES = len(os.sched_getaffinity(0))
 STEP_LIMIT_S = 2700
-LONG_CHECK_LIMIT_S = 600
 REASON_MAX = 300
 # ./test --changed ends what still runs after this time, but gives its tests at least TESTING_S: a build may take longer.
 CHANGED_S, TESTING_S = 110, 60
@@ -46,7 +44,7 @@ NEVER_EMPTY = {"gate", "unit", "instructions"}
 IN_MEMORY, MEMORY, MEMORY_FREE = {"unit", "wire"}, "/dev/shm", 8 << 30
 
 SANITIZER_ENV = {
-    # Not detect_stack_use_after_return: gcc 12's fake frames break the alignment of cache-line members.
+    # detect_stack_use_after_return keeps its default: on in GCC 16, and off in GCC 12, whose fake frames break the alignment of cache-line members.
     "ASAN_OPTIONS": "strict_string_checks=1:check_initialization_order=1",
     "UBSAN_OPTIONS": "print_stacktrace=1:halt_on_error=1",
     "TSAN_OPTIONS": "halt_on_error=1:second_deadlock_stack=1",
@@ -146,10 +144,15 @@ def paths_of(build, suite):
     return {name: os.path.relpath(program, ROOT / build.folder) for name, program in configured_tests(build.folder, suite).items()}
 
 
-def can_make_threads(program):
-    """Whether it calls pthread_create. What cannot be read may."""
-    done = subprocess.run(["nm", "--undefined-only", program], capture_output=True, text=True)
-    return done.returncode != 0 or re.search(r" pthread_create\b", done.stdout) is not None
+@functools.cache
+def with_threads(build: plans.Build, names: tuple[str, ...]) -> set[str]:
+    """Returns those of these unit tests whose programs can create a thread. If the build has failed, all of them can."""
+    paths = {name: path for name, path in paths_of(build, "unit").items() if name in names}
+    try:
+        single = set(paths.values()).difference(touched.Programs(build.folder, paths.values()).calling("pthread_create"))
+    except subprocess.CalledProcessError:
+        return set(names)
+    return {name for name in names if paths.get(name) not in single}
 
 
 def tests_of(plan, step):
@@ -157,8 +160,8 @@ def tests_of(plan, step):
     tests = [test for test in rows_of(step.build.folder, step.suite) if plan.includes(step, test["name"], suites_of(test))]
     if step.build.threads_in is None or step.suite != "unit":
         return tests
-    there = configured_tests(step.build.threads_in, step.suite)
-    return [test for test in tests if can_make_threads(there.get(test["name"], ""))
+    threaded = with_threads(step.build.threads_in, tuple(test["name"] for test in tests))
+    return [test for test in tests if test["name"] in threaded
             and not any(fnmatch.fnmatchcase(test["name"], pattern) for pattern in ONE_THREAD)]
 
 
@@ -327,19 +330,6 @@ def run_suite(step, tests, seed, limit_s=None):
     return cases
 
 
-def run_long_check(check: tiers.Entry, seed: int) -> list[Case]:
-    """Runs an entry of tiers.py as one test program. It may not skip."""
-    started = time.monotonic()
-    with scratch_for("wire") as scratch:
-        os.chmod(scratch, 0o1777)
-        env = {**os.environ, "FLOTILLA_TEST_SEED": str(seed), "TMPDIR": scratch, "XDG_CONFIG_HOME": "/nonexistent"}
-        status, output = run_logged(["sh", "-ec", tiers.script_of(check)], ROOT / "build" / f"test-{check.name}.log", env, LONG_CHECK_LIMIT_S)
-    seconds = time.monotonic() - started
-    say(f"== long   {check.name:<27} {'FAILED' if status else 'ok':<6} {seconds:6.1f} s")
-    row = {"name": check.name, "result": "FAIL" if status else "OK", "stdout": output, "duration": seconds, "returncode": status}
-    return cases_of("long", row, "")
-
-
 def has_io_uring():
     """Whether the kernel lets this process set a ring up (io_uring_setup with bad arguments says EFAULT or EINVAL)."""
     libc = ctypes.CDLL(None, use_errno=True)
@@ -454,12 +444,10 @@ def build_released(seed: int | None) -> Case:
 
 
 def run_planned(plan, seed):
-    """Every step and long check of the plan; returns their cases."""
+    """Every step of the plan; returns their cases."""
     cases, built, ahead, ran = [], {}, {}, set()
     for step in plan.steps:
         build = step.build
-        if step is plan.steps[-1]:  # the long checks mostly wait, so the last build continues beside them
-            cases += [case for check in plan.long_checks for case in run_long_check(check, seed)]
         if build not in built:
             built[build] = compile_all(build, functools.partial(targets_of, plan), ahead.get(build))
             cases.append(built[build])

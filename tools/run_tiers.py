@@ -15,6 +15,7 @@ from collections.abc import Sequence
 import tiers
 
 ROOT = pathlib.Path(__file__).resolve().parent.parent
+SKIPPED = 77  # the exit status of a skipped test
 
 
 def listing(title: str, entries: Sequence[tiers.Entry]) -> str:
@@ -56,15 +57,25 @@ def run(entries: Sequence[tiers.Entry], names: Sequence[str]) -> int:
     return int(has_failed)
 
 
+def run_rotation() -> int:
+    """Runs the checks that the seed chooses. This is the test `long_checks` of the suite `chaos`."""
+    if os.geteuid() != 0:
+        print("The long checks need root.")
+        return SKIPPED
+    return run(tiers.rotation(int(os.environ.get("FLOTILLA_TEST_SEED") or 0)), [])
+
+
 def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--dry-run", action="store_true", help="print the scripts instead of running them")
-    parser.add_argument("kind", choices=("check", "bench", "list"))
+    parser.add_argument("kind", choices=("check", "bench", "list", "rotation"))
     parser.add_argument("names", nargs="*", metavar="NAME", help="a long check, a tier or a benchmark")
     args = parser.parse_args()
     if args.kind == "list":
         print_table()
         return 0
+    if args.kind == "rotation":
+        return run_rotation()
     known = {entry.name: [entry] for entry in (tiers.CHECKS if args.kind == "check" else tiers.BENCHMARKS)}
     if args.kind == "check":
         known |= tiers.TIERS

@@ -1,4 +1,4 @@
-"""The table of everything that ./test does not run: the long checks by tier, and the benchmarks. `make help` prints it.
+"""The table of the long checks, by tier, and of the benchmarks. `make help` prints it.
 
 Scripts run in `sh -e` at the top of the repository, and read their options from the environment, as in `make check NAME=spring STEPS=release`.
 """
@@ -60,6 +60,7 @@ NPM, MICROMAMBA = Requirement("npm", CHECK_NPM), Requirement("micromamba", "micr
 CONSUL = Requirement("micromamba", 'export CONSUL="${CONSUL:-build/consul/bin/consul}"; '
                      'test -x "$CONSUL" || micromamba create -y -q -p build/consul -c conda-forge consul=1.7.3')
 LOGCLI = conda("logcli", "logcli", "loki-logcli")
+RCLONE = conda("rclone", "rclone", "rclone")
 OIDC = npm("oidc", "oidc-provider@9.17.0")
 NATS_CLI = Requirement("Go", "for program in natscli/nats@v0.5.0 nats-server/v2@v2.15.0; do "
                        'GOBIN="$PWD/build/natscli" go install "github.com/nats-io/$program"; done')
@@ -68,9 +69,12 @@ OFFICIAL_IMAGES = Requirement("Docker Hub", "export FLOTILLA_OFFICIAL_IMAGES=1; 
                               "python3 -B tests/lib/hub_images.py postgres:15 redis:7.0 postgres:17 redis:7.4 mariadb:11.4")
 
 MINUTES, HALF_OF_MINUTES = "--minutes ${MINUTES:-10}", "--minutes $(((${MINUTES:-10} + 1) / 2))"
-PACKAGE, RELEASED_PACKAGE = '"$(tools/deb)"', "\"$(tools/deb '' 19f96ad9)\""
+PACKAGE = '"$(tools/deb)"'
+# That release's package does not build with GCC 16, so it gets the distribution's compiler.
+RELEASED_PACKAGE = "\"$(CC='ccache /usr/bin/cc' tools/deb '' 19f96ad9)\""
 SIMULATORS = "sim sim-ap-store sim-logs sim-fleet"
 BACKUP = "tests/wire/backup"
+BACKUP_DRILL = 'PATH="$PWD/build/rclone/bin:$PATH" ' + python("tests/chaos/backup_drill.py")
 
 
 def simulate(folder: str) -> list[str]:
@@ -151,9 +155,9 @@ RECOVERY = [
     Entry("databases", 20, "Run every case of the database recipes and of restores to a point in time",
           [python(f"{BACKUP}/{name}_test.py") for name in ("databases", "recipes", "point_in_time")], [ROOT], "flotilla tests/lib/wall_clock.so"),
     Entry("backups", 25, "Back up and restore databases on three machines, with lost machines, partitions and full disks",
-          [python("tests/chaos/backup_drill.py"), python("tests/chaos/lost_database.py"),
+          [BACKUP_DRILL, python("tests/chaos/lost_database.py"),
            *(python(f"{BACKUP}/{name}_drill.py") for name in ("restore_partition", "verify", "upgrade", "space", "project_token"))],
-          [ROOT], "flotilla tests/lib/wall_clock.so"),
+          [ROOT, RCLONE], "flotilla tests/lib/wall_clock.so"),
     Entry("backup-history", 2.5, "Check that no change hides or deletes the last good backup", [python(f"{BACKUP}/history_drill.py")],
           [ROOT], rotates=True),
     Entry("stream-restore", 1, "Restore a stream through an upload that stalls", [python("tests/wire/queue/slow_restore_drill.py")], rotates=True),
@@ -166,7 +170,7 @@ RECOVERY = [
 INSTALLATION = [
     Entry("fresh", 30, "Run ./install, ./run and ./test in a minimal Debian; DEBIAN=13 selects the release", ["tools/check-fresh"], [DEBIAN], ""),
     Entry("tutorial", 40, "Run the README's five commands on fresh machines; STORY=readme selects stories",
-          ["PREFIX=build/installed ./install", f"tests/package/tutorial.py build/installed {RELEASED_PACKAGE} $STORY"], [ROOT, DEBIAN, AMD64], ""),
+          ["PREFIX=build/installed ./install", f"tests/package/tutorial.py build/installed {RELEASED_PACKAGE} $STORY"], [ROOT, DEBIAN, AMD64, MAVEN], ""),
     Entry("team", 15, "Take fresh servers to a team's project with only git, ssh and a browser; PICTURES=FOLDER keeps screenshots",
           ["tools/build --static", python("tests/package/team.py")], [ROOT, DEBIAN, AMD64, NPM, packages("machines"), packages("static")]),
     Entry("guides", 10, "Run the commands of docs/tutorial in order on empty machines", [python("tests/chaos/guides.py")], [ROOT]),
@@ -196,16 +200,16 @@ APPLICATIONS = [
     Entry("compose", 25, "Import and operate three Compose projects on three machines; STEPS=crash selects steps",
           [python("tests/chaos/compose_projects.py", "$STEPS")], [ROOT, DEBIAN, MAVEN, MICROMAMBA, packages("fresh")]),
     Entry("official-images", 35, "Run the Compose projects, and restore databases, with the official images instead of stand-ins",
-          [python("tests/chaos/compose_projects.py"), python("tests/chaos/backup_drill.py"),
+          [python("tests/chaos/compose_projects.py"), BACKUP_DRILL,
            python(f"{BACKUP}/recipes_test.py", "postgres_logins_act_as_the_application_and_survive_a_crash redis_takes_any_password_and_is_restored"),
            python(f"{BACKUP}/point_in_time_test.py", "a_dropped_table_comes_back_with_its_last_row")],
-          [ROOT, DEBIAN, MAVEN, MICROMAMBA, packages("fresh"), OFFICIAL_IMAGES]),
+          [ROOT, DEBIAN, MAVEN, MICROMAMBA, packages("fresh"), RCLONE, OFFICIAL_IMAGES]),
 ]
 CLIENTS = [
     Entry("programs", 30, 'Run Consul and ZooKeeper applications during failovers; PROGRAMS="npm vault" selects some',
           [python("tests/witness/witness.py", "build/witness $PROGRAMS")],
           [DEBIAN, AMD64, WITNESS, NPM,
-           conda("witness", "vault", "python=3.11 traefik pyspark apache-flink prometheus consul=1.7.3 terraform vault")]),
+           conda("witness", "java", "python=3.11 openjdk=17 traefik pyspark apache-flink prometheus consul=1.7.3 terraform vault")]),
     Entry("migration", 10, "Follow docs/migration with Consul, ZooKeeper, nats-server, nginx, Caddy and Traefik",
           ['PATH="$(realpath "$(dirname "$CONSUL")"):$PWD/build/logcli/bin:$PWD/build/traefik/bin:$PATH" '
            + python("tests/witness/moving_witness.py")], [ROOT, DEBIAN, AMD64, WITNESS, CONSUL, LOGCLI, conda("traefik", "traefik", "traefik")]),

@@ -62,6 +62,11 @@ class Programs:
             waiting += new
         return found
 
+    def calling(self, function: str) -> list[str]:
+        """The programs in which one of the project's objects calls a function. The binaries do not tell, because they contain the sanitizers."""
+        self.read_symbols()
+        return [path for path in self.paths if any(function in self.needs[name] for name in self.linked(path))]
+
     def compiled_of(self, files):
         """The objects for which one of these files was read."""
         found, name = set(), None

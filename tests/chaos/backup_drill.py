@@ -4,7 +4,7 @@
 Each backup is taken while rows and files are being added. After a recovery, each store must have the entries 1 to N with their right
 contents, where N is at least the last entry that was acknowledged before the backup began.
 
-The S3 server is `rclone serve s3` (rclone 1.65 or later), or else moto_server. The images are the stand-ins of database_images.py.
+The S3 server is `rclone serve s3` (rclone 1.65 or later). The images are the stand-ins of database_images.py.
 Usage: backup_drill.py PROGRAM [CASE...]. Needs root.
 """
 
@@ -66,10 +66,8 @@ READ = {"pg": f"postgres {SELECT}", "maria": f"maria {SELECT}", "cache": "redis 
         "sqlite": f"test \"$(sqlite 'PRAGMA integrity_check')\" = ok; sqlite {SELECT}", "uploads": "cat uploads/* | sort -n"}
 
 
-def s3_command(directory: str) -> list[str] | None:
-    if shutil.which("rclone") and subprocess.run(["rclone", "serve", "s3", "--help"], capture_output=True, check=False).stdout.count(b"--auth-key"):
-        return ["rclone", "serve", "s3", "--quiet", "--addr", f"{VISITOR}:{S3_PORT}", "--auth-key", f"{S3_USER},{S3_PASSWORD}", directory]
-    return ["moto_server", "--host", VISITOR, "--port", str(S3_PORT)] if shutil.which("moto_server") else None
+def has_s3_server() -> bool:
+    return bool(shutil.which("rclone")) and b"--auth-key" in subprocess.run(["rclone", "serve", "s3", "--help"], capture_output=True, check=False).stdout
 
 
 @contextlib.contextmanager
@@ -78,8 +76,8 @@ def s3_server() -> Iterator[None]:
         with socket.socket() as probe:
             return probe.connect_ex((VISITOR, S3_PORT)) == 0
 
-    with tempfile.TemporaryDirectory() as directory, subprocess.Popen(s3_command(directory) or [], stdout=subprocess.DEVNULL,
-                                                                     stderr=subprocess.DEVNULL, preexec_fn=die_with_parent) as server:
+    command = ["rclone", "serve", "s3", "--quiet", "--addr", f"{VISITOR}:{S3_PORT}", "--auth-key", f"{S3_USER},{S3_PASSWORD}"]
+    with tempfile.TemporaryDirectory() as directory, subprocess.Popen([*command, directory], stdout=subprocess.DEVNULL, preexec_fn=die_with_parent) as server:
         try:
             wait_until("the S3 server listens", listens, 120, 0.1)
             yield
@@ -220,6 +218,6 @@ def one_command_recovers_from_the_loss_of_all_machines() -> None:
 
 if __name__ == "__main__":
     CASES = [one_command_recovers_from_a_dropped_table_or_a_lost_machine, one_command_recovers_from_the_loss_of_all_machines]
-    if reason := missing_requirement() or (None if s3_command("") else "needs rclone 1.65 or later, or moto_server"):
+    if reason := missing_requirement() or (None if has_s3_server() else "needs rclone 1.65 or later"):
         sys.exit(rig.skip_all(reason))
     sys.exit(rig.run_cases([case for case in CASES if not sys.argv[2:] or case.__name__ in sys.argv[2:]]))

@@ -46,4 +46,7 @@ if profile == 'release'
       depends: [judge_exe, fabric_exe, faultfs_lib, wall_clock_lib], env: {'PYTHONDONTWRITEBYTECODE': '1'},
       args: [files('chaos.py'), flotilla_exe, meson.current_build_dir() / '..', '--minutes', '1', '--nodes', nodes])
   endforeach
+  # The long checks that the seed chooses. They mostly wait, and start last: on two cores, only the soak test runs beside them.
+  test('long_checks', python, suite: 'chaos', timeout: 1200, priority: -1, env: {'PYTHONDONTWRITEBYTECODE': '1', 'MALLOC_PERTURB_': '0'},
+    args: [files('../../tools/run_tiers.py'), 'rotation'], depends: flotilla_exe)
 endif

@@ -151,10 +151,6 @@ def unknown_condition_is_refused():
     assert "test, condition, reason" in skips("unit/t sometimes no luck\n", [])[0]
 
 
-def program_that_cannot_be_read_may_make_threads():
-    assert run_tests.can_make_threads("/no/such/program") and not run_tests.can_make_threads("/bin/true")
-
-
 def skip_of_a_test_that_was_not_chosen_is_not_asked():
     assert len(skips("unit/t always no such hardware\nunit/u/* always no such hardware\n", [], some={"unit/u"})) == 1
 
@@ -168,7 +164,7 @@ class Linked(touched.Programs):
 
     def ask(self, *command):
         if command[0] == "nm":
-            return ("near.o: main T 0 0\nnear.o: deep U\ndeep.o: deep T 0 0\ndeep.o: low U\nlow.o: low T 0 0\n"
+            return ("near.o: main T 0 0\nnear.o: deep U\ndeep.o: deep T 0 0\ndeep.o: low U\nlow.o: low T 0 0\nlow.o: pthread_create U\n"
                     "far.o: main T 0 0\nfar.o: other U\nother.o: other T 0 0\n")
         return "low.o: #deps 2, deps mtime 1 (VALID)\n    ../src/low.c\n    ../src/low.h\n\nother.o: #deps 1\n    ../src/other.c\n"
 
@@ -179,6 +175,16 @@ def program_is_touched_by_what_it_links_or_includes():
     assert Linked().touched({"src/low.h"}) == ["near"] and Linked().touched({"src/other.c"}) == ["far"]
     assert Linked().touched({"src/other.c", "src/low.c"}) == ["far", "near"]  # the smaller one is nearer
     assert Linked().touched({"docs/low.md"}) == []
+
+
+def program_can_create_threads_if_one_of_its_objects_does() -> None:
+    def threaded(programs: object) -> set[str]:
+        with (unittest.mock.patch.object(run_tests, "paths_of", return_value={"a": "near", "b": "far"}),
+              unittest.mock.patch.object(touched, "Programs", side_effect=[programs])):
+            return run_tests.with_threads.__wrapped__(plans.DEV, ("a", "b", "unknown"))
+
+    assert threaded(Linked()) == {"a", "unknown"}
+    assert threaded(subprocess.CalledProcessError(1, "nm")) == {"a", "b", "unknown"}
 
 
 def wire_test_is_touched_by_its_subsystem_and_what_it_imports() -> None:
@@ -212,9 +218,9 @@ def _events(*words: str, background_ends: bool = False) -> list[str]:
         return run_tests.Case("build", "passed")
 
     with unittest.mock.patch.multiple(
-            run_tests, introspected=_introspected, compile_all=compile_all, can_make_threads=lambda program: True,
+            run_tests, introspected=_introspected, compile_all=compile_all, with_threads=lambda build, names: set(names),
             build_released=lambda seed: events.append("compile released") or run_tests.Case("build/released", "passed"),
-            check_skips=lambda *_: [], run_long_check=lambda check, seed: events.append(f"check {check.name}") or [],
+            check_skips=lambda *_: [],
             build_ahead=lambda plan, build: events.append(f"begin {build.profile}") or job,
             run_suite=lambda step, tests, seed: events.extend(f"{name}@{step.build.profile}" for name in tests) or []):
         cases = run_tests.run_planned(plans.choose(plans.parse_arguments(words)), 1)
@@ -236,12 +242,6 @@ def all_runs_every_test_and_the_wire_tests_with_sanitizers() -> None:
     assert {"wire_kv@dev", "wire_kv@tsan", "wire_queue@release", "core_kv@tsan"} <= set(ran) and "wire_kv@release" not in ran, ran
 
 
-def ci_runs_its_long_checks_while_the_last_build_compiles() -> None:
-    events = _events("--ci", "--seed", "1", background_ends=True)
-    checks = [f"check {check.name}" for check in plans.ci_plan(1).long_checks]
-    assert checks and events[-len(checks) - 2:] == [*checks, "finish fuzz", "fuzz_jute@fuzz"], events
-
-
 def ci_runs_every_test_once_with_every_seed() -> None:
     for seed in range(plans.WIRE_SHARES):
         ran = _tests_run("--ci", "--seed", str(seed))
@@ -257,7 +257,7 @@ def ci_sanitizes_the_share_of_the_wire_tests_that_the_seed_chooses() -> None:
 
 
 def ci_compiles_in_the_background() -> None:
-    builds = [event for event in _events("--ci", "--seed", "4") if "@" not in event and not event.startswith("check ")]
+    builds = [event for event in _events("--ci", "--seed", "4") if "@" not in event]
     assert builds == ["compile release", "begin dev", "finish dev", "begin tsan", "compile released", "finish tsan", "begin fuzz",
                       "finish fuzz"], builds
     builds = [event for event in _events("--ci", "--seed", "4", background_ends=True) if "@" not in event]

@@ -13,9 +13,7 @@ from collections.abc import Iterator
 
 ROOT = pathlib.Path(__file__).resolve().parents[2]
 sys.path[:0] = [str(ROOT / "tools"), str(ROOT / "tests/lib")]
-import plans
 import rig
-import run_tests
 import run_tiers
 import tiers
 from assertions import equal, has
@@ -30,12 +28,12 @@ def entry(name: str, *script: str, requires: tuple[tiers.Requirement, ...] = ())
 
 @contextlib.contextmanager
 def empty_repository() -> Iterator[io.StringIO]:
-    """Lets both runners work in a folder whose tools/bootstrap does nothing, and collects what they print."""
+    """Lets the runner work in a folder whose tools/bootstrap does nothing, and collects what it prints."""
     with tempfile.TemporaryDirectory() as folder, contextlib.redirect_stdout(io.StringIO()) as output:
         root = pathlib.Path(folder)
         (root / "tools").mkdir()
         (root / "tools/bootstrap").symlink_to("/bin/true")
-        with unittest.mock.patch.object(run_tiers, "ROOT", root), unittest.mock.patch.object(run_tests, "ROOT", root):
+        with unittest.mock.patch.object(run_tiers, "ROOT", root):
             yield output
 
 
@@ -63,19 +61,22 @@ def a_check_for_another_platform_fails_only_if_it_is_named() -> None:
     has(output.getvalue(), "foreign: it needs another system")
 
 
-def ci_counts_the_cases_and_the_failure_of_a_long_check() -> None:
-    with empty_repository():
-        cases = run_tests.run_long_check(entry("drill", "echo ok 1 - restores", "exit 77"), 1)
-    equal([(case.name, case.outcome) for case in cases], [("long/drill/restores", "passed"), ("long/drill", "failed")])
+def the_rotation_runs_the_checks_of_the_seed_and_fails_with_them() -> None:
+    checks = {1: [entry("good", "true")], 2: [entry("skipping", "exit 77")]}
+    statuses = []
+    for seed in checks:
+        with (empty_repository(), unittest.mock.patch.object(tiers, "rotation", checks.get), unittest.mock.patch("os.geteuid", return_value=0),
+              unittest.mock.patch.dict("os.environ", FLOTILLA_TEST_SEED=str(seed))):
+            statuses.append(run_tiers.run_rotation())
+    equal(statuses, [0, 1])
 
 
 def the_rotation_fits_its_budget_and_reaches_every_candidate() -> None:
     candidates = [check for check in tiers.CHECKS if check.rotates]
-    chosen = [plans.ci_plan(seed).long_checks for seed in range(len(candidates))]
+    chosen = [tiers.rotation(seed) for seed in range(len(candidates))]
     equal([checks[0] for checks in chosen], candidates)
     rig.check(all(sum(check.minutes for check in checks) <= tiers.ROTATION_MINUTES for checks in chosen), "a rotation exceeds its budget")
     equal([check.name for check in candidates if set(check.requires) - {tiers.ROOT}], [])
-    equal(plans.choose(plans.parse_arguments(["--ci", "wire"])).long_checks, ())
 
 
 def the_scheduled_workflow_runs_every_tier() -> None:
@@ -95,6 +96,6 @@ def the_gate_refuses_a_program_that_is_in_no_tier() -> None:
 
 if __name__ == "__main__":
     sys.exit(rig.run_cases([names_are_unique_and_scripts_are_valid, a_failure_ends_its_script_but_not_the_tier,
-                            a_check_for_another_platform_fails_only_if_it_is_named, ci_counts_the_cases_and_the_failure_of_a_long_check,
+                            a_check_for_another_platform_fails_only_if_it_is_named, the_rotation_runs_the_checks_of_the_seed_and_fails_with_them,
                             the_rotation_fits_its_budget_and_reaches_every_candidate, the_scheduled_workflow_runs_every_tier,
                             the_gate_refuses_a_program_that_is_in_no_tier]))

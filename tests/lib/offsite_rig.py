@@ -15,7 +15,9 @@ from rig import check, wait_until
 
 SFTP_PORT = 2022
 SSHD = "/usr/sbin/sshd"
+# The default key exchange takes ssh more than 0.1 s of CPU time for each connection.
 SSHD_CONFIG = """ListenAddress 127.0.0.1:{port}
+KexAlgorithms curve25519-sha256
 HostKey {vault}/host
 AuthorizedKeysFile {vault}/client.pub
 AuthenticationMethods publickey

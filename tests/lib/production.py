@@ -81,6 +81,8 @@ if [ "$1" = backup ] || [ "$2" = backup ]; then
 fi
 exec /usr/bin/restic "$@"
 """
+# The default key exchange takes ssh more than 0.1 s of CPU time for each connection.
+SSHD_CONFIG = "HostKey /etc/ssh/host-key\nKexAlgorithms curve25519-sha256\nSubsystem sftp internal-sftp\n"
 SSH_UNIT = "[Service]\nType=notify\nExecStart=/usr/sbin/sshd -D\nKillMode=process\n"
 
 
@@ -403,8 +405,8 @@ class Production:
             "etc/machine-id": f"{uuid.uuid4().hex}\n",
             "etc/resolv.conf": f"nameserver {VISITOR}\n",
             "etc/ssh/host-key": (self.files / "host-key").read_text(),
-            "etc/ssh/ssh_config": "KexAlgorithms curve25519-sha256\nConnectTimeout 10\n",
-            "etc/ssh/sshd_config": "HostKey /etc/ssh/host-key\nSubsystem sftp internal-sftp\n" + (f"SetEnv {variables}\n" if variables else ""),
+            "etc/ssh/ssh_config": "ConnectTimeout 10\n",
+            "etc/ssh/sshd_config": SSHD_CONFIG + (f"SetEnv {variables}\n" if variables else ""),
             "etc/systemd/journald.conf": "[Journal]\nStorage=persistent\nReadKMsg=no\nAudit=\nRateLimitBurst=0\n",
             "etc/systemd/system.conf": f"[Manager]\nDefaultEnvironment={variables.replace('%', '%%')}\n",
             "etc/systemd/system/multi-user.target.d/test.conf": "[Unit]\nWants=systemd-journald.service systemd-journald-dev-log.socket ssh.service\n",

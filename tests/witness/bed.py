@@ -59,6 +59,10 @@ class Bed:
             raise Missing(f"no {name} in {self.tools}: `make check NAME=programs` puts {package} there when micromamba is installed")
         return str(path)
 
+    def java_home(self) -> str:
+        """Returns an older Java, because Spark 4.1 and Flink 2.1 do not run on Java 25."""
+        return str(pathlib.Path(self.tool("java", "Java 17")).resolve().parents[1])
+
     def folder(self, name, user=None):
         made = self.root / name
         made.mkdir()

@@ -46,7 +46,7 @@ class Flink:
                 "taskmanager.host": "127.0.0.1", "taskmanager.bind-host": "127.0.0.1", "taskmanager.memory.process.size": "1024m",
                 "taskmanager.numberOfTaskSlots": 1, "rest.address": "127.0.0.1", "rest.bind-address": "127.0.0.1", "rest.port": port}
             (folder / "config.yaml").write_text("".join(f"{key}: {value}\n" for key, value in settings.items()))
-        return {"FLINK_HOME": str(self.home), "FLINK_CONF_DIR": str(folder), "FLINK_LOG_DIR": str(folder), "FLINK_PID_DIR": str(folder)}
+        return {"JAVA_HOME": self.ground.java_home(), "FLINK_HOME": str(self.home), "FLINK_CONF_DIR": str(folder), "FLINK_LOG_DIR": str(folder), "FLINK_PID_DIR": str(folder)}
 
     def start(self):
         for (name, script, port), process in self.processes.items():

@@ -51,7 +51,7 @@ def witness(ground):
     daemons = (f"-Dspark.deploy.recoveryMode=ZOOKEEPER -Dspark.deploy.zookeeper.url={ground.zookeeper} "
                "-Dspark.deploy.zookeeper.dir=/spark")
     environment = {"SPARK_DAEMON_JAVA_OPTS": daemons, "SPARK_DAEMON_MEMORY": "300m", "SPARK_LOCAL_IP": "127.0.0.1", "PYSPARK_PYTHON": ground.tool("python3", "Python"),
-                   "SPARK_NO_DAEMONIZE": "1", "SPARK_WORKER_DIR": str(ground.folder("spark-work"))}
+                   "JAVA_HOME": ground.java_home(), "SPARK_NO_DAEMONIZE": "1", "SPARK_WORKER_DIR": str(ground.folder("spark-work"))}
     masters = Masters(ground, spark_class, environment)
     ground.start("spark-worker", [spark_class, WORKER, "--host", "127.0.0.1", "-c", "1", "-m", "700m", "--webui-port", rig.free_ports(1)[0],
                                   masters.url], env=environment)

@@ -71,11 +71,11 @@ static void set_all(enum breaker_result result)
 
 static void say(struct edge *edge)
 {
-    struct letter letter = {.sent = true};
-    letter.says = breaker_say(&edge->breaker, world.now, &letter.said);
-    if (world.now < edge->says_at && letter.said.state == edge->said) {
+    if (world.now < edge->says_at && breaker_look(&edge->breaker, world.now) == edge->said) {
         return;
     }
+    struct letter letter = {.sent = true};
+    letter.says = breaker_say(&edge->breaker, world.now, &letter.said);
     edge->says_at = world.now + CLK_S(1);
     edge->said = (enum breaker_state)letter.said.state;
     for (size_t i = 0; i < EDGES; i++) {
