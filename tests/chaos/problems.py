@@ -90,7 +90,13 @@ class Observer:
         return "firing" in statuses.values()
 
     def notified(self, start: int) -> set[str]:
-        return {alert["labels"]["alertname"] for body in self.webhook.bodies("/")[start:] for alert in body["alerts"] if alert["status"] == "firing"}
+        """Returns the rules of new alerts. A node that is cut off before it learns that an alert is resolved can repeat that alert."""
+        def firing(bodies: list[Any]) -> set[tuple[str, str, str]]:
+            return {(alert["labels"]["alertname"], alert["fingerprint"], alert["startsAt"])
+                    for body in bodies for alert in body["alerts"] if alert["status"] == "firing"}
+
+        bodies = self.webhook.bodies("/")
+        return {rule for rule, _, _ in firing(bodies[start:]) - firing(bodies[:start])}
 
     @contextlib.contextmanager
     def fault(self, cleared_s: float = CLEARED_S, tolerated: tuple[str, ...] = ()) -> Iterator[Callable[..., None]]:

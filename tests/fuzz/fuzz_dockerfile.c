@@ -1,5 +1,5 @@
 /* Fuzzes the rewriting of Dockerfiles. The input is also the ignore file. A file without options,
- * patterns and here-documents stays as it is. */
+ * patterns, here-documents, variables and volumes stays as it is. */
 #include "bytes/buf_local.h"
 #include "image/image_dockerfile.h"
 
@@ -10,6 +10,17 @@ static enum err copy_context(void *context, struct bytes ignored, struct buf *to
     (void)context;
     CHECK(ignored.len > 0);
     return buf_printf(to, "image");
+}
+
+static bool mentions_volume(struct bytes file)
+{
+    const struct bytes word = BYTES_LITERAL("VOLUME");
+    for (size_t at = 0; at + word.len <= file.len; at++) {
+        if (bytes_eq_nocase(bytes_of(file.data + at, word.len), word)) {
+            return true;
+        }
+    }
+    return false;
 }
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
@@ -30,6 +41,6 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     BUF_LOCAL(reordered, SIZE_MAX);
     CHECK_OK(image_move_volumes(file, &reordered));
     CHECK(reordered.len >= size);
-    CHECK(bytes_find(file, '/') < size || bytes_eq(buf_bytes(&reordered), file));
+    CHECK(mentions_volume(file) || bytes_eq(buf_bytes(&reordered), file));
     return 0;
 }

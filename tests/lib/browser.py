@@ -7,15 +7,19 @@ Source: Chrome DevTools Protocol (domains Target, Page, Runtime, Log, Input, Emu
 """
 
 import base64
+import errno
 import fcntl
 import json
 import os
 import pathlib
+import platform
 import select
 import shutil
+import socket
 import subprocess
 import tempfile
 
+import old_kernel
 from rig import Failure, check, wait_until
 
 # The same engine without the parts of a desktop takes less than half of the CPU.
@@ -28,7 +32,7 @@ FLAGS = ["--headless", "--remote-debugging-pipe", "--disable-gpu", "--disable-qu
 KEYS = {"Tab": 9, "Enter": 13, "Escape": 27, "Backspace": 8, " ": 32, "End": 35, "Home": 36, "ArrowLeft": 37, "ArrowUp": 38,
         "ArrowRight": 39, "ArrowDown": 40, "PageUp": 33, "PageDown": 34, "Delete": 46}
 LIMIT_S, PAUSE_S = 60, 0.05
-LOAD_ATTEMPTS = 5
+SOCKET_CALL = {"x86_64": 41, "aarch64": 198}  # the number of socket(2)
 SHIFT = 8
 
 
@@ -38,6 +42,16 @@ class Lost(Failure):
 
 class Fault(Failure):
     """A page has thrown, or broken its policy."""
+
+
+def hide_address_changes() -> None:
+    """Denies netlink sockets to this process and its children.
+
+    Chromium cancels its requests when any address of the machine changes, as when another test starts a container. Without netlink, it assumes
+    that it is online.
+    """
+    old_kernel.install([(old_kernel.IF_EQUAL, 0, 3, SOCKET_CALL[platform.machine()]), (old_kernel.LOAD, 0, 0, old_kernel.FIRST_ARGUMENT_AT),
+                        *old_kernel.fail_if(old_kernel.IF_EQUAL, socket.AF_NETLINK, errno.EAFNOSUPPORT)])
 
 
 class Browser:
@@ -52,15 +66,17 @@ class Browser:
         self.profile = pathlib.Path(tempfile.mkdtemp(prefix="flotilla-browser-"))
         (theirs_in, self.sending), (self.hearing, theirs_out) = os.pipe(), os.pipe()
 
-        def place_pipes():
+        def prepare_process():
             for number, end in enumerate([fcntl.fcntl(end, fcntl.F_DUPFD_CLOEXEC, 10) for end in (theirs_in, theirs_out)], 3):
                 os.dup2(end, number)
+            if as_root:  # Only root's tests start containers, and the filter would disable a setuid sandbox.
+                hide_address_changes()
 
         as_root = ["--no-sandbox"] if os.geteuid() == 0 else []
         with open(self.profile / "output", "wb") as output:
             self.process = subprocess.Popen([PROGRAM, *FLAGS, *self.flags, *as_root, f"--user-data-dir={self.profile}", "about:blank"],
                                             env={**os.environ, **self.variables}, close_fds=False,
-                                            stdin=subprocess.DEVNULL, stdout=output, stderr=output, preexec_fn=place_pipes)
+                                            stdin=subprocess.DEVNULL, stdout=output, stderr=output, preexec_fn=prepare_process)
         os.close(theirs_in)
         os.close(theirs_out)
         [tab, *_] = wait_until("a tab", lambda: [one for one in self.call("Target.getTargets")["targetInfos"] if one["type"] == "page"], LIMIT_S)
@@ -151,20 +167,12 @@ class Browser:
         self.call("Emulation.setEmulatedMedia", features=[{"name": "prefers-color-scheme", "value": "dark" if dark else "light"}])
 
     def open(self, url):
-        """Loads a new document: a path at `origin`, or a whole URL.
-
-        Chromium cancels its requests when any address of the machine changes, as when a container starts or stops. Only that causes another attempt.
-        """
-        for _ in range(LOAD_ATTEMPTS):
-            self.js("globalThis.isOld = true")
-            self.failed_requests = []
-            answer = self.call("Page.navigate", url=self.origin + url if url.startswith("/") else url)
-            if "errorText" not in answer:
-                self.until(f"{url} is loaded", lambda: self.js("!globalThis.isOld && document.readyState === 'complete'"))
-            if "ERR_NETWORK_CHANGED" not in str([answer, self.failed_requests]):
-                break
-            print(f"# the machine's addresses changed while {url} was loading", flush=True)
+        """Loads a new document: a path at `origin`, or a whole URL."""
+        self.js("globalThis.isOld = true")
+        self.failed_requests = []
+        answer = self.call("Page.navigate", url=self.origin + url if url.startswith("/") else url)
         check("errorText" not in answer, f"{url}: {answer}")
+        self.until(f"{url} is loaded", lambda: self.js("!globalThis.isOld && document.readyState === 'complete'"))
 
     def url(self):
         return self.js("location.pathname + location.search")

@@ -55,9 +55,15 @@ static inline void caller_publish_directory(bool has_instance)
                                  has_instance ? 0 : loop_clock() + CLK_S(3600));
 }
 
-static inline void caller_do_nothing(void *self)
+struct caller_turns {
+    struct loop *loop;
+    uint64_t count;
+};
+
+static inline void caller_count_turns(void *self)
 {
-    (void)self;
+    struct caller_turns *turns = self;
+    turns->count = loop_stats(turns->loop).turns;
 }
 
 static inline void caller_open_token_cache(void *edge)
@@ -70,11 +76,15 @@ static inline void caller_close_token_cache(void *edge)
     token_cache_close(edge);
 }
 
-/* Fails if the node's first edge responds on `fd`. */
+/* Fails if the node's first edge responds on `fd`. It counts the turns of the edge's loop, because
+ * one turn can run any number of posted calls without reading a socket. */
 static inline void caller_assert_waits(struct node *node, int fd)
 {
-    for (int i = 0; i < CALLER_LOOP_TURNS; i++) {
-        test_on_edge(node, caller_do_nothing, NULL);
+    struct caller_turns turns = {.loop = node_edge_loop(node_edge_at(node, 0))};
+    test_on_edge(node, caller_count_turns, &turns);
+    for (const uint64_t end = turns.count + CALLER_LOOP_TURNS; turns.count < end;) {
+        (void)poll(NULL, 0, 1); /* lets the turn end */
+        test_on_edge(node, caller_count_turns, &turns);
     }
     assert_int_equal(poll(&(struct pollfd){.fd = fd, .events = POLLIN}, 1, 0), 0);
 }

@@ -232,6 +232,9 @@ def capture_visits() -> bytes:
 def nothing_leaves_in_clear_text() -> Iterator[None]:
     """Allows only the visitor's packets, ssh, HTTPS, the API, Raft, and WireGuard's datagrams with the errors that quote them."""
     first, second, _ = site.machines
+    # Linux sends a host one error per second. The errors about a stopped node's WireGuard port would use up that allowance.
+    for machine in site.machines:
+        machine.sh("echo 0 >/proc/sys/net/ipv4/icmp_ratelimit")
     ports = [machine.run("wg", "show", "flotilla-wg", "listen-port").strip() for machine in site.machines]
     allowed = [f"host {VISITOR}", f"host {site.operator.public}", "tcp port 22", "tcp port 443", "tcp port 8300", "igmp",
                *(f"udp src port {port} or (icmp and icmp[17] = 17 and icmp[28:2] = {port})" for port in ports)]

@@ -20,8 +20,7 @@ import limits  # noqa: E402
 import rig  # noqa: E402
 from certificates import certificate  # noqa: E402
 from console_rig import MARKUP, Tab  # noqa: E402
-from fleet_rig import AT_ONCE, can_isolate, has_ended  # noqa: E402
-from push_rig import enter_private_network  # noqa: E402
+from fleet_rig import AT_ONCE, has_ended  # noqa: E402
 from rig import check, wait_until  # noqa: E402
 from secured_node import SecuredNode  # noqa: E402
 
@@ -370,8 +369,6 @@ def the_process_of_the_deleted_token_has_ended() -> None:
 if __name__ == "__main__":
     if not shutil.which("restic") or not browser.PROGRAM:
         sys.exit(rig.skip_all("needs chromium and restic"))
-    if can_isolate():  # Chromium cancels its requests when another test's container changes an address of the machine.
-        enter_private_network()
     browser.FLAGS.append(f"--host-resolver-rules=MAP {HOST} 127.0.0.1:{site.ports['gateway_tls']}, MAP * ~NOTFOUND, EXCLUDE 127.0.0.1")
     with site, tab:
         set_up()

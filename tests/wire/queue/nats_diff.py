@@ -184,6 +184,10 @@ class Side:
         """The sequence of that message, or 0."""
         return self.links[0].api(f"STREAM.MSG.GET.{self.name}", wanted).get("message", {}).get("seq", 0)
 
+    def subject_of(self, seq: int) -> str:
+        """Returns the subject of that message, or "" if it does not exist."""
+        return str(self.links[0].api(f"STREAM.MSG.GET.{self.name}", {"seq": seq}).get("message", {}).get("subject", ""))
+
     def count_pending(self, consumer):
         """Message by message."""
         info = self.links[0].api(f"CONSUMER.INFO.{self.name}.{consumer}")
@@ -314,7 +318,10 @@ class Facts:
         if seq and self.real.find(seq=seq):
             self.now.add("still_there")
         if verb == "request" and subject.startswith("@"):
-            self.now |= {"expects_none"} if rest[1].get("Nats-Expected-Last-Subject-Sequence") == 0 else set()
+            expected = rest[1].get("Nats-Expected-Last-Subject-Sequence")
+            self.now |= {"expects_none"} if expected == 0 else set()
+            if expected and self.real.subject_of(expected) == subject.replace("@", self.real.name):
+                self.now.add("expected_is_there")
             theirs = self.real.state(0, subjects_filter=subject.replace("@", self.real.name))
             if [*theirs.get("subjects", {}).values()] == [self.config.get("max_msgs_per_subject")] and theirs["messages"] == self.ours.state(0).get("messages"):
                 self.now.add("replaces")
@@ -331,8 +338,12 @@ class Facts:
             self.now.add("filters_cross")
         their_floor, our_floor = (dig(answer, "data", "ack_floor", "stream_seq") for answer in (real, ours))
         if wanted and their_floor and our_floor and our_floor == dig(ours, "data", "delivered", "stream_seq"):
-            if not 0 < self.real.find(seq=their_floor + 1, next_by_subj=wanted) <= our_floor:
+            if not 0 < self.real.find(seq=their_floor + 1, next_by_subj=wanted.replace("@", self.real.name)) <= our_floor:
                 self.now.add("no_match_between")
+        if wanted and isinstance(ours, list) and (delivered := dig(ours[0], "reply", "stream_seq")):
+            position = dig(self.real.links[0].api(f"CONSUMER.INFO.{self.real.name}.{name}"), "delivered", "stream_seq")
+            if position is not None and self.real.find(seq=position + 1, next_by_subj=wanted.replace("@", self.real.name)) == int(delivered):
+                self.now.add("is_next_match")
         info = self.ours.links[0].api(f"CONSUMER.INFO.{self.ours.name}.{name}")
         if "max_ack_pending" in config and info.get("num_ack_pending") == config["max_ack_pending"]:
             self.now.add("window_full")

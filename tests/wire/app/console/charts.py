@@ -177,7 +177,8 @@ def rates_get_a_longer_window_if_nodes_scrape_rarely(world: World, tab: Tab) -> 
 def a_new_service_is_measured_over_the_time_that_has_data(world: World, tab: Tab) -> None:
     now = int(time.time())
     labels = {"job": "flotilla", "instance": "n1"}
-    samples = [(now - 80 + age, 3 * age) for age in range(9, 80, 15)]
+    # The samples continue into the future, so that the series has not ended when a slow browser shows it.
+    samples = [(now - 80 + age, 3 * age) for age in range(9, 200, 15)]
     world.write_metrics([({"__name__": "flotilla_gateway_service_requests_total", **labels, "service": "ch-new", "class": "2xx"}, samples),
                          ({"__name__": "traces_service_graph_request_total", **labels, "client": "user", "server": "ch-new"}, samples)])
     check(ask(world.node.http, "PUT", "/v1/agent/service/register", json.dumps({"Name": "ch-new", "Port": 99})).status == 200, "registering")
