@@ -468,9 +468,8 @@ const struct access_holder *token_cache_service_of_sender(struct node_edge *edge
     }
     const struct access_holder *who =
         net_addr_is_loopback(from) ? NULL : find_container(cache, from);
-    const struct net_addr here = net_addr_with_port(to, net_addr_port(from));
-    const bool is_local = net_addr_is_loopback(from) || net_addr_eq(from, &here);
-    if (who == NULL && is_local && conn_origin_of_socket(from, to, is_udp, &socket) == ERR_OK) {
+    if (who == NULL && conn_origin_is_local(from, to) &&
+        conn_origin_of_socket(from, to, is_udp, &socket) == ERR_OK) {
         who = find_process(cache, &socket, 0);
     }
     return who != NULL && who->table != NULL ? who : NULL;

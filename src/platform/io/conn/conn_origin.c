@@ -104,12 +104,17 @@ enum err conn_origin_of_socket(const struct net_addr *from, const struct net_add
     return len > 0 ? decode_response(response, (size_t)len, ret_origin) : ERR_IO;
 }
 
-static bool is_connected(int fd)
+bool conn_origin_is_local(const struct net_addr *from, const struct net_addr *to)
+{
+    const struct net_addr here = net_addr_with_port(to, net_addr_port(from));
+    return net_addr_is_loopback(from) || net_addr_eq(from, &here);
+}
+
+static uint8_t tcp_state(int fd)
 {
     struct tcp_info info = {0};
     socklen_t len = sizeof(info);
-    return getsockopt(fd, IPPROTO_TCP, TCP_INFO, &info, &len) == 0 &&
-           (info.tcpi_state == TCP_ESTABLISHED || info.tcpi_state == TCP_CLOSE_WAIT);
+    return getsockopt(fd, IPPROTO_TCP, TCP_INFO, &info, &len) == 0 ? info.tcpi_state : TCP_CLOSE;
 }
 
 enum err conn_find_origin(const struct conn *conn, struct conn_origin *ret_origin)
@@ -120,8 +125,13 @@ enum err conn_find_origin(const struct conn *conn, struct conn_origin *ret_origi
         return ERR_CLOSED;
     }
     const enum err err = conn_origin_of_socket(&peer, &here, false, ret_origin);
+    const uint8_t state = tcp_state(conn->tcp.fd);
+    /* The kernel forgets a closed socket early, for example if its table of them is full. */
+    if (state == TCP_CLOSE_WAIT && err == ERR_NOT_FOUND && conn_origin_is_local(&peer, &here)) {
+        return ERR_CLOSED;
+    }
     /* After a reset, the peer's socket is gone, and another one may have taken its port. */
-    return is_connected(conn->tcp.fd) ? err : ERR_CLOSED;
+    return state == TCP_ESTABLISHED || state == TCP_CLOSE_WAIT ? err : ERR_CLOSED;
 }
 
 /* ---- processes ------------------------------------------------------------------------------- */

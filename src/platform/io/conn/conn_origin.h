@@ -19,6 +19,8 @@ struct conn_origin {
 
 /* Returns a number that no other socket has had since the machine started, or 0 on failure. */
 uint64_t conn_cookie(const struct conn *conn);
+/* True if the addresses show that a sender is in this network namespace. */
+bool conn_origin_is_local(const struct net_addr *from, const struct net_addr *to);
 /* Describes the peer's socket. Returns ERR_NOT_FOUND if the connection is open and its peer
  * is in another network namespace or on another machine. Other errors: ERR_CLOSED, ERR_IO. */
 ERR_CHECKED enum err conn_find_origin(const struct conn *conn, struct conn_origin *ret_origin);

@@ -3,6 +3,7 @@
 
 #include "test.h"
 
+#include <netinet/tcp.h>
 #include <sys/resource.h>
 #include <sys/stat.h>
 #include <unistd.h>
@@ -56,6 +57,23 @@ static void a_socket_that_is_bound_to_an_interface_is_found(void **state)
     check_found_until_closed("127.0.0.1", client);
 }
 
+/* The kernel forgets a closed socket at once if its table of such sockets is full. */
+static void a_forgotten_socket_is_not_taken_for_a_remote_one(void **state)
+{
+    (void)state;
+    const int linger_s = 1;
+    const int client = socket(AF_INET, SOCK_STREAM, 0);
+    assert_int_equal(setsockopt(client, IPPROTO_TCP, TCP_LINGER2, &linger_s, sizeof(linger_s)), 0);
+    const struct conn conn = accept_client("127.0.0.1", client);
+    (void)close(client);
+    struct conn_origin origin;
+    for (int tries = 0; conn_find_origin(&conn, &origin) == ERR_OK && tries < 2000; tries++) {
+        (void)usleep(10000);
+    }
+    assert_int_equal(conn_find_origin(&conn, &origin), ERR_CLOSED);
+    (void)close(conn.tcp.fd);
+}
+
 /* Tests the limit CONN_ORIGIN_SEARCH_MAX. */
 static void a_search_is_bounded(void **state)
 {
@@ -86,6 +104,7 @@ int main(void)
     static const struct CMUnitTest tests[] = {
         cmocka_unit_test(an_ipv6_socket_is_found),
         cmocka_unit_test(a_socket_that_is_bound_to_an_interface_is_found),
+        cmocka_unit_test(a_forgotten_socket_is_not_taken_for_a_remote_one),
         cmocka_unit_test(a_search_is_bounded),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
