@@ -356,6 +356,7 @@ static pid_t open_with_incomplete_directory(void)
     const pid_t origin = start_origin();
     test_on_edge(world.node, caller_open_token_cache, node_edge_at(world.node, 0));
     caller_publish_directory(false);
+    wait_status(404, "no_route"); /* while the gateway starts, a hidden service gives 503 */
     put_route("/*", "web");
     register_instance("127.0.0.1", REGISTRY_PASSING);
     wait_status(200, "");
@@ -373,8 +374,10 @@ static int call_by_name(void)
 static void assert_service_is_hidden(int fd)
 {
     uint8_t response[4096];
-    assert_true(bytes_has_prefix(caller_receive(fd, response, sizeof(response)),
-                                 BYTES_LITERAL("HTTP/1.1 404")));
+    const struct bytes got = caller_receive(fd, response, sizeof(response));
+    if (!bytes_has_prefix(got, BYTES_LITERAL("HTTP/1.1 404"))) {
+        fail_msg("the service is not hidden: %.*s", BYTES_PRINT(got));
+    }
 }
 
 static void a_call_by_name_waits_until_its_isolated_caller_is_recognized(void **state)
