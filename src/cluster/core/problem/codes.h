@@ -24,7 +24,7 @@
       "Run \"flotilla node doctor\" on that machine. If it is lost for good, run \"flotilla cluster " \
       "replace {subject} root@NEW\" or \"flotilla cluster rm {subject}\".")                        \
     X(PROBLEM_NODE_ISOLATED, "node_isolated", NODE, CRITICAL, 20,                                  \
-      IS_LOCAL | IS_PUBLIC | AFTER_QUORUM | AFTER_NODE,                                            \
+      IS_LOCAL | IS_PUBLIC | IS_NODE | AFTER_QUORUM | AFTER_NODE,                                  \
       "{subject} receives no updates from a leader",                                               \
       "The node can connect to a quorum, but finds no leader. Writes through this node fail.",     \
       "Check whether the network of that machine drops large packets, as with a wrong MTU.")       \

@@ -108,6 +108,14 @@ static void a_lost_quorum_includes_its_nodes(void **state)
     assert_groups("no_quorum: node_unreachable:n2< service_down:pay<");
 }
 
+static void an_isolated_node_includes_its_broken_links(void **state)
+{
+    (void)state;
+    add(&list, PROBLEM_LINK_DOWN, "n1", 2);
+    add(&list, PROBLEM_NODE_ISOLATED, "n2", 2);
+    assert_groups("node_isolated:n2 link_down:n1<n2");
+}
+
 static void a_cause_is_as_severe_as_its_worst_consequence(void **state)
 {
     (void)state;
@@ -287,6 +295,7 @@ int main(void)
         PROBLEM_TEST(unrelated_problems_stay_apart),
         PROBLEM_TEST(an_early_disk_warning_is_not_a_cause),
         PROBLEM_TEST(a_lost_quorum_includes_its_nodes),
+        PROBLEM_TEST(an_isolated_node_includes_its_broken_links),
         PROBLEM_TEST(a_cause_is_as_severe_as_its_worst_consequence),
         PROBLEM_TEST(a_problem_waits_for_its_delay_and_keeps_its_start),
         PROBLEM_TEST(problems_beyond_the_limit_are_counted_and_evict_no_others),
