@@ -104,16 +104,18 @@ static _Noreturn void child_main(const struct child_plan *plan)
 }
 
 /* Runs the child to its exec. The signal mask is full in between: a handler must not run in the
- * child. */
-static pid_t start_child(const struct child_plan *plan)
+ * child. A child that runs beside this process gets its pidfd at once, because its parent can
+ * reap it at any time. */
+static pid_t start_child(const struct child_plan *plan, int *ret_pidfd)
 {
     sigset_t all;
     sigset_t old;
     (void)sigfillset(&all);
     (void)pthread_sigmask(SIG_SETMASK, &all, &old);
-    pid_t pid = plan->spec->beside ? (pid_t)syscall(SYS_clone, CLONE_PARENT | CLONE_VFORK | SIGCHLD,
-                                                    NULL, NULL, NULL, NULL)
-                                   : vfork();
+    pid_t pid = plan->spec->beside
+                    ? (pid_t)syscall(SYS_clone, CLONE_PARENT | CLONE_PIDFD | CLONE_VFORK | SIGCHLD,
+                                     NULL, ret_pidfd, NULL, NULL)
+                    : vfork();
     if (pid == 0) {
         child_main(plan);
     }
@@ -199,7 +201,8 @@ static enum err spawn_with(struct process *process, struct child_plan *plan, int
                            struct err_note *note)
 {
     const struct process_spec *spec = plan->spec;
-    pid_t pid = start_child(plan);
+    int pidfd = -1;
+    pid_t pid = start_child(plan, &pidfd);
     if (pid < 0) {
         return err_note_set(note, ERR_FULL, "cannot start %s: %s", spec->argv[0],
                             strerrordesc_np(errno));
@@ -208,9 +211,10 @@ static enum err spawn_with(struct process *process, struct child_plan *plan, int
     fds[1] = -1;
     enum err err = await_exec(spec, pid, fds[0], note);
     if (err != ERR_OK) {
+        close_all(&pidfd, 1);
         return err;
     }
-    int pidfd = pidfd_open(pid, 0);
+    pidfd = spec->beside ? pidfd : pidfd_open(pid, 0);
     if (pidfd < 0) {
         int cause = errno;
         (void)kill(pid, SIGKILL);

@@ -30,8 +30,9 @@ static enum err search_once(const char *path, size_t read_bytes,
         line[strcspn(line, "\n")] = '\0';
         is_found = is_wanted(context, line);
     }
+    const enum err err = is_found ? ERR_OK : ferror(list) ? ERR_IO : ERR_NOT_FOUND;
     (void)fclose(list);
-    return is_found ? ERR_OK : ERR_NOT_FOUND;
+    return err;
 }
 
 enum err proc_list_search(const char *path, bool (*is_wanted)(void *context, const char *line),

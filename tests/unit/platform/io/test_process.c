@@ -3,6 +3,7 @@
 
 #include "loop_test.h"
 #include "process/machine.h"
+#include "process/proc_list.h"
 
 #include <fcntl.h>
 #include <signal.h>
@@ -83,6 +84,39 @@ static void one_beside_has_the_same_parent(void **state)
     assert_string_equal(text_of(in_dir("parent")), script);
     assert_int_equal(loop_active_count(loop), 0);
     loop_free(loop);
+}
+
+/* Returns whether each of many children that end at once has started. */
+static bool starts_short_children_beside(void)
+{
+    const char *const argv[] = {"true", NULL};
+    const struct process_spec spec = {.argv = argv, .beside = true};
+    struct loop *loop = test_loop();
+    for (int i = 0; i < 200; i++) {
+        struct child child = {0};
+        if (process_spawn(&child.process, loop, &spec, on_exit_of, NULL) != ERR_OK) {
+            return false;
+        }
+        LOOP_UNTIL(loop, child.exited);
+    }
+    return true;
+}
+
+static void one_beside_may_be_reaped_at_once(void **state)
+{
+    (void)state;
+    int status = 0;
+    const pid_t starter = fork();
+    if (starter == 0) {
+        _exit(starts_short_children_beside() ? 0 : 1);
+    }
+    for (pid_t ended = 0; ended != starter;) {
+        ended = wait(&status);
+        assert_true(ended > 0);
+    }
+    assert_int_equal(status, 0);
+    while (waitpid(-1, NULL, WNOHANG) > 0) {
+    }
 }
 
 static void exit_code_and_signal_are_told(void **state)
@@ -338,6 +372,20 @@ static void holder_is_found_while_other_locks_change(void **state)
     assert_int_equal(close(dir_fd), 0);
 }
 
+static bool is_any_line(void *context, const char *line)
+{
+    (void)context;
+    (void)line;
+    return true;
+}
+
+static void a_list_that_cannot_be_read_is_not_taken_for_empty(void **state)
+{
+    (void)state;
+    assert_int_equal(proc_list_search("/dev/null", is_any_line, NULL), ERR_NOT_FOUND);
+    assert_int_equal(proc_list_search("/proc/self", is_any_line, NULL), ERR_IO);
+}
+
 static void put_text(const char *name, const char *text)
 {
     FILE *file = fopen(in_dir(name), "we");
@@ -391,6 +439,8 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(exit_code_and_signal_are_told),
         cmocka_unit_test(one_beside_has_the_same_parent),
+        cmocka_unit_test(one_beside_may_be_reaped_at_once),
+        cmocka_unit_test(a_list_that_cannot_be_read_is_not_taken_for_empty),
         cmocka_unit_test(output_is_appended_in_the_given_directory_and_environment),
         cmocka_unit_test(child_has_no_descriptors_and_no_blocked_signals_of_ours),
         cmocka_unit_test(program_that_is_missing_is_named),
