@@ -228,9 +228,12 @@ static bool is_own_user(const struct ui_session *session)
 {
     struct conn_origin origin = {0};
     const enum err err = conn_find_origin(&session->browser.conn, &origin);
-    return err == ERR_NOT_FOUND || (err == ERR_OK && origin.inode != 0 &&
-                                    (origin.uid == 0 || origin.uid == getuid() ||
-                                     origin.uid == session->proxy->invoking_uid));
+    if (err == ERR_NOT_FOUND) {
+        return !conn_origin_may_be_forgotten(&session->browser.conn);
+    }
+    return err == ERR_OK && origin.inode != 0 &&
+           (origin.uid == 0 || origin.uid == getuid() ||
+            origin.uid == session->proxy->invoking_uid);
 }
 
 static void begin_request(struct ui_session *session)

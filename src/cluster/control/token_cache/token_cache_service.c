@@ -454,6 +454,9 @@ const struct access_holder *token_cache_service_of_connection(struct node_edge *
     known->holder = err == ERR_OK ? find_process(cache, &socket, known->shim)
                     : conn_peer_addr(conn, &peer) == ERR_OK ? find_container(cache, &peer)
                                                             : NULL;
+    if (err == ERR_NOT_FOUND && known->holder == NULL) {
+        known->is_origin_lost = conn_origin_may_be_forgotten(conn);
+    }
     return known->holder;
 }
 
@@ -468,7 +471,7 @@ const struct access_holder *token_cache_service_of_sender(struct node_edge *edge
     }
     const struct access_holder *who =
         net_addr_is_loopback(from) ? NULL : find_container(cache, from);
-    if (who == NULL && conn_origin_is_local(from, to) &&
+    if (who == NULL && conn_origin_may_be_local(from, to) &&
         conn_origin_of_socket(from, to, is_udp, &socket) == ERR_OK) {
         who = find_process(cache, &socket, 0);
     }

@@ -104,10 +104,10 @@ enum err conn_origin_of_socket(const struct net_addr *from, const struct net_add
     return len > 0 ? decode_response(response, (size_t)len, ret_origin) : ERR_IO;
 }
 
-bool conn_origin_is_local(const struct net_addr *from, const struct net_addr *to)
+bool conn_origin_may_be_local(const struct net_addr *from, const struct net_addr *to)
 {
     const struct net_addr here = net_addr_with_port(to, net_addr_port(from));
-    return net_addr_is_loopback(from) || net_addr_eq(from, &here);
+    return net_addr_is_loopback(from) || net_addr_is_loopback(to) || net_addr_eq(from, &here);
 }
 
 static uint8_t tcp_state(int fd)
@@ -126,12 +126,17 @@ enum err conn_find_origin(const struct conn *conn, struct conn_origin *ret_origi
     }
     const enum err err = conn_origin_of_socket(&peer, &here, false, ret_origin);
     const uint8_t state = tcp_state(conn->tcp.fd);
-    /* The kernel forgets a closed socket early, for example if its table of them is full. */
-    if (state == TCP_CLOSE_WAIT && err == ERR_NOT_FOUND && conn_origin_is_local(&peer, &here)) {
-        return ERR_CLOSED;
-    }
     /* After a reset, the peer's socket is gone, and another one may have taken its port. */
     return state == TCP_ESTABLISHED || state == TCP_CLOSE_WAIT ? err : ERR_CLOSED;
+}
+
+bool conn_origin_may_be_forgotten(const struct conn *conn)
+{
+    struct net_addr peer;
+    struct net_addr here;
+    return tcp_state(conn->tcp.fd) != TCP_ESTABLISHED &&
+           (conn_peer_addr(conn, &peer) != ERR_OK || conn_local_addr(conn, &here) != ERR_OK ||
+            conn_origin_may_be_local(&peer, &here));
 }
 
 /* ---- processes ------------------------------------------------------------------------------- */

@@ -19,11 +19,14 @@ struct conn_origin {
 
 /* Returns a number that no other socket has had since the machine started, or 0 on failure. */
 uint64_t conn_cookie(const struct conn *conn);
-/* True if the addresses show that a sender is in this network namespace. */
-bool conn_origin_is_local(const struct net_addr *from, const struct net_addr *to);
+/* True if a sender with these addresses is probably on this machine, perhaps in a container. */
+bool conn_origin_may_be_local(const struct net_addr *from, const struct net_addr *to);
 /* Describes the peer's socket. Returns ERR_NOT_FOUND if the connection is open and its peer
  * is in another network namespace or on another machine. Other errors: ERR_CLOSED, ERR_IO. */
 ERR_CHECKED enum err conn_find_origin(const struct conn *conn, struct conn_origin *ret_origin);
+/* True if the peer may be local and has closed the connection. ERR_NOT_FOUND then proves nothing,
+ * because the kernel forgets a closed socket at once while its table of them is full. */
+bool conn_origin_may_be_forgotten(const struct conn *conn);
 /* Describes the TCP socket that has connected from `from` to `to`, or the UDP socket that has sent
  * a datagram that way. Errors: ERR_NOT_FOUND, ERR_IO. */
 ERR_CHECKED enum err conn_origin_of_socket(const struct net_addr *from, const struct net_addr *to,

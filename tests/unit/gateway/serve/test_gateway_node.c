@@ -12,6 +12,7 @@
 #include "registry/registry.h"
 #include "test_port.h"
 
+#include <netinet/tcp.h>
 #include <semaphore.h>
 #include <signal.h>
 #include <stdio.h>
@@ -403,12 +404,14 @@ static bool has_denied_one_call(void)
     return has;
 }
 
-static void a_caller_that_closes_before_it_is_recognized_is_denied(void **state)
+/* Unless `linger_s` is 0, the kernel forgets the caller's socket after that time. */
+static void check_closed_caller_is_denied(unsigned linger_s)
 {
-    (void)state;
     const pid_t origin = open_with_incomplete_directory();
     const int fd = call_by_name();
+    assert_int_equal(setsockopt(fd, IPPROTO_TCP, TCP_LINGER2, &linger_s, sizeof(linger_s)), 0);
     assert_int_equal(close(fd), 0);
+    (void)sleep(2 * linger_s);
     const int later = caller_connect(gateway_addr(world.gateway), SOCK_STREAM);
     caller_assert_waits(world.node, later);
     caller_publish_directory(true);
@@ -419,6 +422,13 @@ static void a_caller_that_closes_before_it_is_recognized_is_denied(void **state)
     test_on_edge(world.node, caller_close_token_cache, node_edge_at(world.node, 0));
     assert_int_equal(kill(origin, SIGKILL), 0);
     world_close();
+}
+
+static void a_caller_that_closes_before_it_is_recognized_is_denied(void **state)
+{
+    (void)state;
+    check_closed_caller_is_denied(0);
+    check_closed_caller_is_denied(1);
 }
 
 static void the_old_gateway_of_an_upgrade_still_isolates_callers(void **state)

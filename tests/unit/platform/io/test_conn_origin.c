@@ -57,7 +57,8 @@ static void a_socket_that_is_bound_to_an_interface_is_found(void **state)
     check_found_until_closed("127.0.0.1", client);
 }
 
-/* The kernel forgets a closed socket at once if its table of such sockets is full. */
+/* The kernel forgets a closed socket at once if its table of such sockets is full. TCP_LINGER2 has
+ * the same effect after one second. */
 static void a_forgotten_socket_is_not_taken_for_a_remote_one(void **state)
 {
     (void)state;
@@ -65,12 +66,15 @@ static void a_forgotten_socket_is_not_taken_for_a_remote_one(void **state)
     const int client = socket(AF_INET, SOCK_STREAM, 0);
     assert_int_equal(setsockopt(client, IPPROTO_TCP, TCP_LINGER2, &linger_s, sizeof(linger_s)), 0);
     const struct conn conn = accept_client("127.0.0.1", client);
+    assert_false(conn_origin_may_be_forgotten(&conn));
     (void)close(client);
     struct conn_origin origin;
     for (int tries = 0; conn_find_origin(&conn, &origin) == ERR_OK && tries < 2000; tries++) {
         (void)usleep(10000);
     }
-    assert_int_equal(conn_find_origin(&conn, &origin), ERR_CLOSED);
+    /* A container that has closed its side gives the same result, and is found by its address. */
+    assert_int_equal(conn_find_origin(&conn, &origin), ERR_NOT_FOUND);
+    assert_true(conn_origin_may_be_forgotten(&conn));
     (void)close(conn.tcp.fd);
 }
 
