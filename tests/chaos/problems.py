@@ -119,7 +119,8 @@ class Observer:
         ended = time.monotonic()
         self.wait_clear(cleared_s)
         print(f"# cleared after {time.monotonic() - ended:.0f} s; notified: {sorted(self.notified(start))}", flush=True)
-        check(self.notified(start) <= allowed, f"further notifications: {self.notified(start) - allowed}")
+        further = self.notified(start) - allowed
+        check(not further, f"further notifications: {further} in {self.webhook.bodies('/')[start:]}")
 
 
 class MachineObserver(Observer):

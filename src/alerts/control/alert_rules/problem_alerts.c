@@ -295,7 +295,8 @@ static struct inhibited_problem find_inhibition(const struct problem_alert_inhib
         }
     }
     const struct problem *cause = problem->root;
-    if (cause != NULL && cause->severity >= problem->severity && !cause->has_subsided &&
+    if (cause != NULL && cause->severity >= problem->severity &&
+        (!cause->has_subsided || has_firing_alert(evaluation, cause)) &&
         evaluation->is_notified_of(evaluation->context, cause)) {
         inhibition.until_ms = evaluation->now_ms + PROBLEM_RECOVERY_MS;
     } else if (is_represented(evaluation, hashes, problem)) {

@@ -12,7 +12,8 @@
 struct world {
     struct problem_list list;
     struct problem_graph graph;
-    struct alert_set earlier; /* of the rule flotilla-error-rate */
+    char earlier_rule[ALERT_NAME_MAX + 1];
+    struct alert_set earlier; /* the alerts of that rule */
     char summary[256];        /* of the last alert that fires */
 };
 
@@ -53,7 +54,19 @@ static uint64_t hash_receivers(void *context, struct bytes labels)
 
 static const struct alert_set *alerts_of_rule(void *context, const char *name)
 {
-    return strcmp(name, "flotilla-error-rate") == 0 ? &((struct world *)context)->earlier : NULL;
+    const struct world *w = context;
+    return strcmp(name, w->earlier_rule) == 0 ? &w->earlier : NULL;
+}
+
+/* Fires the alerts of one code's rule. The caller frees `w->earlier`. */
+static void fire_earlier(struct world *w, enum problem_code code)
+{
+    struct rule rule = {.source = RULE_SOURCE_PROBLEMS};
+    struct problem_alert_inhibitions inhibitions = {0};
+    const struct problem_rule_inputs inputs = {.problems = &w->list, .rule = &rule, .now_ms = NOON};
+    builtin_rule_name(code, rule.name);
+    builtin_rule_name(code, w->earlier_rule);
+    assert_true(problem_alerts_apply(&inhibitions, &inputs, &w->earlier));
 }
 
 static size_t count_firing(struct world *w, enum problem_code code)
@@ -188,11 +201,8 @@ static void a_firing_alert_stands_for_a_cause_that_appears_later(void **state)
 {
     (void)state;
     struct world w = {0};
-    struct problem_alert_inhibitions inhibitions = {0};
-    const struct rule rule = {.name = "flotilla-error-rate", .source = RULE_SOURCE_PROBLEMS};
-    const struct problem_rule_inputs inputs = {.problems = &w.list, .rule = &rule, .now_ms = NOON};
     add(&w, PROBLEM_ERROR_RATE, "web", "");
-    assert_true(problem_alerts_apply(&inhibitions, &inputs, &w.earlier));
+    fire_earlier(&w, PROBLEM_ERROR_RATE);
     for (size_t silences = 0; silences < 2; silences++) {
         w.earlier.at[0].is_silenced = silences > 0;
         call(&w, "web", "db");
@@ -201,6 +211,19 @@ static void a_firing_alert_stands_for_a_cause_that_appears_later(void **state)
         add(&w, PROBLEM_CRASH_LOOP, "db", "");
         expect(&w, 1, silences);
     }
+    alert_set_free(&w.earlier);
+}
+
+/* A circuit breaker counts as subsided while it lets a probe request through. */
+static void a_firing_alert_stands_for_the_slow_probes_of_its_breaker(void **state)
+{
+    (void)state;
+    struct world w = {0};
+    add(&w, PROBLEM_INSTANCE_EJECTED, "web", "web-1");
+    fire_earlier(&w, PROBLEM_INSTANCE_EJECTED);
+    add(&w, PROBLEM_INSTANCE_EJECTED, "web", "web-1")->has_subsided = true;
+    add(&w, PROBLEM_LATENCY, "web", "");
+    expect(&w, 1, 0);
     alert_set_free(&w.earlier);
 }
 
@@ -321,6 +344,7 @@ int main(void)
         cmocka_unit_test(a_critical_symptom_of_a_warning_leads_with_that_cause),
         cmocka_unit_test(errors_that_have_ended_fire_no_alert_and_hide_none),
         cmocka_unit_test(a_firing_alert_stands_for_a_cause_that_appears_later),
+        cmocka_unit_test(a_firing_alert_stands_for_the_slow_probes_of_its_breaker),
         cmocka_unit_test(hung_instances_follow_their_database_or_each_other),
         cmocka_unit_test(a_stop_explains_no_failure_that_begins_long_after_it),
         cmocka_unit_test(overload_explains_only_a_slow_service),
