@@ -168,7 +168,7 @@ def an_upgrade_under_load_fails_no_request_and_loses_no_write():
 
 def the_console_the_pages_and_the_demo_are_there():
     says(rig.ask(API, "GET", "/ui/").text(), "<html")
-    says(sh("man -w flotilla flotilla-backup flotilla.yaml"), "flotilla-backup.1")
+    says(sh("man -w flotilla flotilla-backups flotilla.yaml"), "flotilla-backups.1")
     says(sh("bash -c '. /usr/share/bash-completion/bash_completion; _completion_loader flotilla; complete -p flotilla'"), "flotilla")
     sh("ls /usr/share/zsh/vendor-completions/_flotilla /usr/share/fish/vendor_completions.d/flotilla.fish /usr/share/flotilla/demo/hello.yaml")
     complaints = sh("systemd-analyze verify flotilla.service flotilla-backup.timer")
@@ -421,9 +421,10 @@ def after_a_removal_all_comes_back():
     says(sh(f"flotilla kv get {known['key']} --token-file token"), "1")
 
 
-def a_purge_leaves_nothing():
-    sh("apt-get purge -y flotilla")
+def a_purge_leaves_only_the_volumes() -> None:
+    says(sh("apt-get purge -y flotilla"), "The volumes of deployed services are kept")
     check_all_has_ended()
+    sh("ls -d /var/lib/flotilla-services/volumes/*/data-* && rm -r /var/lib/flotilla-services/volumes && rmdir /var/lib/flotilla-services")
     differs = sorted({path for path, _ in set(tree().items()) ^ set(known["tree"].items())})
     check(not differs, differs[:30])
     says(sh("systemctl list-units --all 'flotilla*'"), "0 loaded units")
@@ -503,7 +504,7 @@ CASES = [
     the_timer_makes_a_backup_that_restores_also_with_tokens,
     a_removal_stops_all,
     after_a_removal_all_comes_back,
-    a_purge_leaves_nothing,
+    a_purge_leaves_only_the_volumes,
     a_node_that_cannot_start_says_so_and_the_package_is_installed,
     the_static_binary_installs_itself_and_the_package_replaces_it,
     a_released_node_that_was_set_up_by_hand_goes_over,
