@@ -277,7 +277,9 @@ def a_shutdown_stops_services_in_order_before_the_network_and_the_volumes() -> N
     check(not log.read_text(), "a stop of the server stops services")
     sh("systemctl start flotilla && systemctl stop flotilla-services")
     check(log.read_text() == "".join(f"{name} stops\n{name} stopped\n" for name in ("front", "back", "store")), log.read_text())
-    check(not instances() and server() == 0, "something still runs")
+    check(not instances(), "an instance still runs")
+    wait("the server stops", lambda: server() == 0)  # systemctl has waited only for the unit that it was given
+    check(not instances(), "the server has started an instance again")
     sh("systemctl start flotilla")
     wait_served()
     sh("for name in front back store; do flotilla remove $name; done && flotilla volume rm data --yes")
