@@ -98,11 +98,18 @@ def older_backup_commands_work_but_are_not_listed() -> None:
     check("offsite" not in listed and "backups init" in listed and "backups restore-cluster" in listed, listed)
     for args in (["offsite", "--help"], ["help", "offsite"], ["offsite", "restore-volume", "--help"]):
         check("offsite restore-volume" in WORLD.run(*args).stdout, args)
-    listed += "".join(WORLD.run("help", name).stdout for name in ("volume", "cluster"))
-    for name in "backup", "snapshot save", "snapshot verify", "volume backup":
-        family, _, word = name.replace("snapshot", "cluster snapshot").rpartition(" ")
-        check(f"\n  {name}  " not in listed and word not in WORLD.offers(f"flotilla {family} "), f"{name} is listed")
-        check(f"Usage: flotilla {name} " in WORLD.run(*name.split(), "--help").stdout, name)
+    for name in "cluster backup", "cluster snapshot save", "cluster snapshot verify", "volume backup":  # the manual and messages name these
+        check(f"\n  {name}  " in listed, f"{name} is not listed")
+    check("Usage: flotilla queue [" not in WORLD.run("help", "queue").stdout, "a topic shows an unlisted command")
+
+
+def a_group_below_a_command_lists_its_subcommands() -> None:
+    for line, code in ("gateway route", 2), ("gateway route --help", 0), ("help gateway route", 0):
+        check(WORLD.run(*line.split(), code=code).stdout == WORLD.run("help", "route").stdout, line)
+    check(WORLD.run("logs", "deletions", "--help").stdout.startswith("Commands:\n  logs deletions add"), "logs deletions")
+    all_say([("gateway rotue --help", 2, 'did you mean "gateway route"?', "flotilla help gateway"),
+             ("help gateway nosuch", 2, "unknown command", "flotilla help gateway"),
+             ("gateway route nosuch", 2, 'unknown command "gateway route nosuch"', "flotilla help gateway")])
 
 
 def older_spellings_have_help_that_presents_the_current_ones() -> None:
@@ -305,8 +312,8 @@ def a_missing_file_names_the_nearest():
              (f"cluster snapshot restore nothing --addr {WORLD.addr}", 1, "nothing: No such file", "flotilla cluster snapshot restore --help"),
              ("kv import shop.yml", 1, 'did you mean "shop.yaml"?', "flotilla kv import --help"),
              ("kv import shop.yaml", 1, "line 1", "flotilla kv export"),
-             ("snapshot inspect shop.yml", 1, 'did you mean "shop.yaml"?', "flotilla snapshot save"),
-             ("snapshot inspect store", 1, "no snapshot files", "flotilla snapshot save"),
+             ("snapshot inspect shop.yml", 1, 'did you mean "shop.yaml"?', "flotilla cluster snapshot save"),
+             ("snapshot inspect store", 1, "no snapshot files", "flotilla cluster snapshot save"),
              ("wal dump --data nothing", 1, "No such file", "--data"),
              ("wal dump --data store", 1, "not a data directory", "--data"),
              ("snapshot save nothing/a", 1, "No such file", "ls -ld"),
@@ -417,6 +424,7 @@ def a_missing_or_wrong_token_says_how_to_show_one():
 
 
 CASES = [help_is_short_and_leads_to_everything, older_backup_commands_work_but_are_not_listed,
+         a_group_below_a_command_lists_its_subcommands,
          older_spellings_have_help_that_presents_the_current_ones, the_help_of_service_files_is_plain_text_and_has_the_real_defaults,
          reasons_and_variables_of_the_source_are_explained, man_pages_are_clean_and_print_what_the_help_says,
          bash_completes, zsh_completes, fish_completes, completion_queries_the_node_on_the_command_line_and_works_without_one,

@@ -78,7 +78,7 @@ static const struct flag FLAGS_RECOVER[] = {
 
 static const struct cli_command COMMANDS[] = {
     {"backup", "DIR", "Write a dated backup to a directory and delete the oldest ones",
-     "Writes DIR/flotilla-YYYYMMDDTHHMMSSZ.snap in the same way as snapshot save, and copies\n"
+     "Writes DIR/flotilla-YYYYMMDDTHHMMSSZ.snap in the same way as cluster snapshot save, and copies\n"
      "new release archives and images to DIR/archives. Older backups, and the archives that only they\n"
      "need, are deleted after the new one is complete, verified and on disk. The Debian package runs this\n"
      "command daily for /var/backups/flotilla; systemctl start flotilla-backup runs it immediately.\n"
@@ -87,19 +87,19 @@ static const struct cli_command COMMANDS[] = {
      "configuration, certificates and cluster secret. Service secrets cannot be decrypted without the\n"
      "cluster secret, so keep a copy of it.\n"
      "Exit codes: 0 success; 1 failed or incomplete; 2 usage error; 3 the server did not respond.\n",
-     "  flotilla backup /var/backups/flotilla\n"
-     "  flotilla backup /mnt/backups --keep 30 --addr 10.0.0.1:8500 --token-file root.token\n",
+     "  flotilla cluster backup /var/backups/flotilla\n"
+     "  flotilla cluster backup /mnt/backups --keep 30 --addr 10.0.0.1:8500 --token-file root.token\n",
      FLAGS_OF(FLAGS_BACKUP), .run = cli_backup},
     {"snapshot save", "FILE", "Save a backup of the cluster's state to a file",
      "Takes the backup from any node, without downtime. The backup contains every write that was\n"
      "acknowledged before the command started. With --stale it contains the node's local state, which\n"
      "works even without a leader. FILE appears only when it is complete, verified and on disk.\n"
      "The backup contains key/value data, znodes, services, checks, routes, settings, members and the\n"
-     "contents of the data groups. Use flotilla backup to include release archives and images.\n"
+     "contents of the data groups. Use flotilla cluster backup to include release archives and images.\n"
      "Exit codes: 0 success; 1 failure (FILE is not written); 2 usage error; 3 the server did not\n"
      "respond.\n",
-     "  flotilla snapshot save backup.snap\n"
-     "  flotilla snapshot save /backup/$(date +%F).snap --addr 127.0.0.1:8510\n"
+     "  flotilla cluster snapshot save backup.snap\n"
+     "  flotilla cluster snapshot save /backup/$(date +%F).snap --addr 127.0.0.1:8510\n"
      "  flotilla cluster snapshot inspect backup.snap\n",
      FLAGS_OF(FLAGS_SNAPSHOT_SAVE), .run = cli_snapshot_save},
     {"snapshot restore", "FILE --addr HOST:PORT | --data DIR --id N",
@@ -119,13 +119,13 @@ static const struct cli_command COMMANDS[] = {
      "  flotilla cluster snapshot restore backup.snap --data /var/lib/flotilla --id 1\n",
      FLAGS_OF(FLAGS_SNAPSHOT_RESTORE), .run = cli_snapshot_restore},
     {"snapshot verify", "FILE_OR_DIR", "Test that a backup can be restored, without starting anything",
-     "For a directory of flotilla backup, the command tests the newest backup. It verifies all\n"
+     "For a directory of flotilla cluster backup, the command tests the newest backup. It verifies all\n"
      "checksums and stream messages, loads the state into a temporary directory (TMPDIR, by default\n"
      "/var/tmp), and checks the release archives and images that the state names. It contacts no node\n"
      "and starts no service or job.\n"
      "Exit codes: 0 restorable; 1 corrupt, incomplete or unreadable; 2 usage error.\n",
-     "  flotilla snapshot verify /var/backups/flotilla\n"
-     "  flotilla snapshot verify backups/flotilla-20260101T000000Z.snap\n",
+     "  flotilla cluster snapshot verify /var/backups/flotilla\n"
+     "  flotilla cluster snapshot verify backups/flotilla-20260101T000000Z.snap\n",
      NO_FLAGS, .run = verify_snapshot},
     {"snapshot inspect", "FILE_OR_DIR", "Verify snapshot files and show their contents",
      "FILE_OR_DIR is a snapshot file, a directory of snapshot files, or a node's data directory. The\n"

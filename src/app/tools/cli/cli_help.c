@@ -221,13 +221,19 @@ bool cli_write_help(struct writer *w, int argc, char **argv)
     char family[CLI_NAME_MAX];
     int name_argc = 0;
     const struct cli_command *command = cli_find_command(argc, argv, &name_argc);
+    const int family_argc = cli_find_family(argc, argv, family);
+    /* A further word may be an argument, but not after a command that has only subcommands. */
+    const bool names_command =
+        command != NULL && family_argc <= name_argc &&
+        (name_argc == argc || family_argc < name_argc || command->args[0] != '\0');
     if (argc == 0) {
         write_overview(w);
     } else if (find_topic(argc, argv) != NULL) {
-        write_whole_topic(w, find_topic(argc, argv), name_argc == argc ? command : NULL);
-    } else if (command != NULL) {
+        write_whole_topic(w, find_topic(argc, argv),
+                          name_argc == argc && cli_is_listed(command) ? command : NULL);
+    } else if (names_command) {
         write_help_with_subcommands(w, command);
-    } else if (cli_find_family(argc, argv, family) == argc) {
+    } else if (family_argc == argc) {
         write_subcommand_list(w, family);
     } else if (argc == 1 && strcmp(argv[0], "all") == 0) {
         write_all_commands(w);

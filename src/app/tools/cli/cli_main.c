@@ -139,6 +139,21 @@ static bool is_help_argument(const char *word)
     return strcmp(word, "help") == 0 || strcmp(word, "--help") == 0 || strcmp(word, "-h") == 0;
 }
 
+/* True if the word after the command's name is meant as a subcommand, as in "gateway route". In
+ * "logs deletions", it is the name of a service, unless a request for help follows. */
+static bool is_followed_by_subcommand(const struct cli_command *command, int name_argc, int argc,
+                                      char **argv)
+{
+    char family[CLI_NAME_MAX];
+    const int family_argc = cli_find_family(argc, argv, family);
+    if (command->args[0] != '\0') {
+        return family_argc > name_argc && family_argc < argc && is_help_argument(argv[family_argc]);
+    }
+    return family_argc > name_argc ||
+           (family_argc == name_argc && argc == name_argc + 2 && argv[name_argc][0] != '-' &&
+            is_help_argument(argv[argc - 1]));
+}
+
 /* Runs the command at the start of `argv`. `flags` elements with global flags precede `argv`. */
 static int dispatch_command(int flags, int argc, char **argv)
 {
@@ -155,7 +170,7 @@ static int dispatch_command(int flags, int argc, char **argv)
     }
     int name_argc = 0;
     const struct cli_command *command = cli_find_command(argc, argv, &name_argc);
-    if (command != NULL) {
+    if (command != NULL && !is_followed_by_subcommand(command, name_argc, argc, argv)) {
         cli_move_global_flags(argv - flags, flags, name_argc);
         return run_command(command, name_argc, argc + flags, argv - flags);
     }

@@ -21,8 +21,8 @@
 #include <sys/stat.h>
 
 #define NAME_SNAPSHOT                                                                              \
-    "specify a file written by flotilla snapshot save, or a node's data directory, that this "     \
-    "user can read"
+    "specify a file written by flotilla cluster snapshot save, or a node's data directory, that "  \
+    "this user can read"
 
 enum {
     ROWS_DEFAULT = 1000,

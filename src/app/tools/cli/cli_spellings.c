@@ -54,6 +54,9 @@ static const struct {
     {"secret init", "cluster secret init"},
     {"secret new", "cluster secret new"},
     {"secret rotate", "cluster secret rotate"},
+    {"backup", "cluster backup"},
+    {"snapshot save", "cluster snapshot save"},
+    {"snapshot verify", "cluster snapshot verify"},
     {"snapshot restore", "cluster snapshot restore"},
     {"snapshot inspect", "cluster snapshot inspect"},
 
@@ -155,7 +158,7 @@ static const struct {
 /* These commands work and have their own help, but no list shows them, because another command or
  * `flotilla --version` does their work. */
 static const char *const UNLISTED[] = {
-    "groups", "members", "queue", "version", "backup", "snapshot save", "snapshot verify", "volume backup",
+    "groups", "members", "queue", "version",
     "offsite init", "offsite schedule", "offsite unschedule", "offsite status", "offsite backup", "offsite list",
     "offsite verify", "offsite restore", "offsite restore-volume",
 };

@@ -659,7 +659,8 @@ static void check_backups(struct findings_builder *j)
         add_finding(j, DOCTOR_WARN, "backup_incomplete",
                     "the latest backup in %s lacks %zu of the release archives that services need",
                     backups->path, backups->missing_archives);
-        set_advice(j, "run flotilla backup %s as root on this machine, and check its warnings",
+        set_advice(j,
+                   "run flotilla cluster backup %s as root on this machine, and check its warnings",
                    backups->path);
     } else {
         add_finding(j, DOCTOR_OK, "backup_fresh",

@@ -555,7 +555,7 @@ static int restore(void *context, const char *path)
             stderr,
             "%s: warning: the backup's services and jobs (%u) will start with this node, "
             "even if they still run in the old cluster. To prevent that, start the node with "
-            "--fleet off. To test a backup, use flotilla snapshot verify.\n",
+            "--fleet off. To test a backup, use flotilla cluster snapshot verify.\n",
             call->title, services);
     }
     (void)printf("%s: node %u is the only voter of the new cluster %016llx, with the state up to "

@@ -222,9 +222,9 @@ static int report_result(const struct backup_verification *self, const struct ar
         return CLIENT_FAILED;
     }
     if (self->missing_streams > 0 || archives->missing_required > 0 || archives->corrupt > 0) {
-        return client_next(
-            client_fail(self->client, CLIENT_FAILED, "the backup is incomplete"),
-            "take a new one with flotilla backup DIR, and copy it together with DIR/archives");
+        return client_next(client_fail(self->client, CLIENT_FAILED, "the backup is incomplete"),
+                           "take a new one with flotilla cluster backup DIR, and copy it together "
+                           "with DIR/archives");
     }
     return client_print(self->client, BYTES_LITERAL("The backup can be restored.\n"));
 }
@@ -282,8 +282,9 @@ int cli_snapshot_verify(const struct cli_call *call, const struct machine_table 
     }
     if (S_ISDIR(file.st_mode)) {
         if (!cli_backup_find_newest(path, newest, sizeof(newest))) {
-            return cli_file_failed(call, path, "the directory has no dated backup",
-                                   "specify a backup file, or a directory of flotilla backup");
+            return cli_file_failed(
+                call, path, "the directory has no dated backup",
+                "specify a backup file, or a directory of flotilla cluster backup");
         }
         path = newest;
     }

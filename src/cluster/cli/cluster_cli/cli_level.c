@@ -60,7 +60,7 @@ static const char *const MODERN_BEHAVIOR[] = {
     "The spans of every deployed service get that service's name.",
     "Alerts lose the label __name__, and Alertmanager gets flotilla_cluster. Firing alerts may repeat.",
     "route add, rules set, rules import and offsite schedule keep the settings that you omit.",
-    "flotilla backup fails, instead of warning, if it may not download the release archives.",
+    "flotilla cluster backup fails, instead of warning, if it may not download the release archives.",
     "Backups on the cluster's machines go to two nodes, which takes twice the disk space.",
     "cluster up replaces a changed setting only after confirmation.",
 };

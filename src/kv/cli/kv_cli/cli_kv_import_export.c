@@ -73,10 +73,11 @@ static int export_rows(const struct cli_work *work, struct bytes text)
     }
     CLIENT_TRY(code);
     if (self.non_utf8_count > 0) {
-        return client_fail(&work->client, CLIENT_FAILED,
-                           "keys that are not valid UTF-8 were exported with replacement "
-                           "characters (%llu); use \"flotilla snapshot save\" for an exact copy",
-                           (unsigned long long)self.non_utf8_count);
+        return client_fail(
+            &work->client, CLIENT_FAILED,
+            "keys that are not valid UTF-8 were exported with replacement "
+            "characters (%llu); use \"flotilla cluster snapshot save\" for an exact copy",
+            (unsigned long long)self.non_utf8_count);
     }
     return CLIENT_OK;
 }

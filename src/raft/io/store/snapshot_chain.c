@@ -67,7 +67,7 @@ static enum err open_base_file(struct snapshot_chain *chain, struct err_note *no
     if (chain->dir == NULL) {
         return err_note_set(note, ERR_CORRUPT,
                             "%s is an incremental snapshot based on %s: create a full snapshot "
-                            "with flotilla snapshot save",
+                            "with flotilla cluster snapshot save",
                             above->name, name);
     }
     if (chain->count == SNAPSHOT_CHAIN_MAX) {

@@ -440,7 +440,7 @@ static void an_incremental_file_is_rejected_without_its_base(void **state)
     assert_int_equal(snapshot_upload_new(b->dir, &upload, NULL), ERR_OK);
     assert_int_equal(snapshot_upload_write(upload, file, NULL), ERR_OK);
     assert_int_equal(snapshot_upload_check(upload, NULL, &check, &note), ERR_CORRUPT);
-    assert_non_null(strstr(note.text, "flotilla snapshot save"));
+    assert_non_null(strstr(note.text, "flotilla cluster snapshot save"));
     snapshot_upload_close(upload);
 
     struct snapshot_sink *sink = NULL;
