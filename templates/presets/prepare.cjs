@@ -160,7 +160,8 @@ function addLibatomic(binary, directory, machine) {
     console.warn(`Warning: Node.js ${process.version} needs libatomic, which cannot be included for ${machine}. Install the package libatomic1 on those nodes.`);
     return;
   }
-  const listed = spawnSync('ldd', [binary], { encoding: 'utf8' }).stdout || '';
+  // This variable does the work of ldd, which a small image lacks.
+  const listed = spawnSync(binary, ['--version'], { encoding: 'utf8', env: { ...process.env, LD_TRACE_LOADED_OBJECTS: '1' } }).stdout || '';
   const found = /libatomic\.so\.1 => (\/\S+)/.exec(listed);
   if (found) fs.cpSync(found[1], path.join(directory, 'lib/libatomic.so.1'), { dereference: true });
 }

@@ -202,6 +202,16 @@ def missing_libatomic_is_reported_for_another_architecture() -> None:
     check("Install the package libatomic1" in done.stderr and "includes Node.js v26.0.0 for other" in done.stdout, done)
 
 
+def libatomic_is_included_without_ldd() -> None:
+    directory = init({"package.json": package(start="node a.js")})[0]
+    write(directory.parent, {"bin/ldd": "#!/bin/sh\nexit 127\n"})
+    (directory.parent / "bin/ldd").chmod(0o755)
+    done = shell(directory, 'PATH="$PWD/../bin:$PATH" node .flotilla/prepare.cjs')
+    bundle = directory / f".flotilla/build/node-{os.uname().machine}"
+    needs_it = (bundle / "node").exists() and "libatomic" in shell(directory, f"ldd {bundle}/node").stdout
+    check(done.returncode == 0 and (bundle / "lib/libatomic.so.1").exists() == needs_it, done)
+
+
 def generated_files_are_writable_and_data_gets_a_volume() -> None:
     code = "fs.writeFileSync('./public/' + name, text); const store = options.path || './data'; fs.mkdir(store);"
     file = service_file({"package.json": package("terser", start="node a.js"), "a.js": code})
@@ -238,7 +248,7 @@ CASES = [the_start_command_of_railway_is_used, nx_builds_only_a_project_with_a_b
          a_server_gets_a_production_command, a_site_is_built_for_the_top_of_its_host, the_lock_file_selects_the_package_manager_and_its_version,
          a_server_gets_the_front_end_that_it_serves, shared_packages_are_built_in_the_order_of_their_dependencies, the_applications_of_nx_are_services,
          variables_are_connected_or_listed, sveltekit_gets_its_node_adapter, the_links_of_a_standalone_server_stay_valid,
-         a_newer_node_is_supplied_or_reported, missing_libatomic_is_reported_for_another_architecture]
+         a_newer_node_is_supplied_or_reported, missing_libatomic_is_reported_for_another_architecture, libatomic_is_included_without_ldd]
 
 if __name__ == "__main__":
     with tempfile.TemporaryDirectory() as HOME:
