@@ -283,6 +283,14 @@ static bool is_represented(const struct problem_rule_inputs *evaluation, uint64_
     return false;
 }
 
+/* A circuit breaker counts as subsided during each probe, although its fault may continue. */
+static bool is_breaker_with_firing_alert(const struct problem_rule_inputs *evaluation,
+                                         const struct problem *cause)
+{
+    return (cause->code == PROBLEM_BREAKER_OPEN || cause->code == PROBLEM_INSTANCE_EJECTED) &&
+           has_firing_alert(evaluation, cause);
+}
+
 /* Returns the problem's inhibition, which may have ended. */
 static struct inhibited_problem find_inhibition(const struct problem_alert_inhibitions *state,
                                                 const struct problem_rule_inputs *evaluation,
@@ -296,7 +304,7 @@ static struct inhibited_problem find_inhibition(const struct problem_alert_inhib
     }
     const struct problem *cause = problem->root;
     if (cause != NULL && cause->severity >= problem->severity &&
-        (!cause->has_subsided || has_firing_alert(evaluation, cause)) &&
+        (!cause->has_subsided || is_breaker_with_firing_alert(evaluation, cause)) &&
         evaluation->is_notified_of(evaluation->context, cause)) {
         inhibition.until_ms = evaluation->now_ms + PROBLEM_RECOVERY_MS;
     } else if (is_represented(evaluation, hashes, problem)) {

@@ -227,6 +227,18 @@ static void a_firing_alert_stands_for_the_slow_probes_of_its_breaker(void **stat
     alert_set_free(&w.earlier);
 }
 
+static void a_crash_loop_that_has_ended_hides_no_errors(void **state)
+{
+    (void)state;
+    struct world w = {0};
+    add(&w, PROBLEM_CRASH_LOOP, "web", "");
+    fire_earlier(&w, PROBLEM_CRASH_LOOP);
+    w.list.at[0].has_subsided = true;
+    add(&w, PROBLEM_ERROR_RATE, "web", "");
+    expect(&w, 1, 1);
+    alert_set_free(&w.earlier);
+}
+
 static void hung_instances_follow_their_database_or_each_other(void **state)
 {
     (void)state;
@@ -345,6 +357,7 @@ int main(void)
         cmocka_unit_test(errors_that_have_ended_fire_no_alert_and_hide_none),
         cmocka_unit_test(a_firing_alert_stands_for_a_cause_that_appears_later),
         cmocka_unit_test(a_firing_alert_stands_for_the_slow_probes_of_its_breaker),
+        cmocka_unit_test(a_crash_loop_that_has_ended_hides_no_errors),
         cmocka_unit_test(hung_instances_follow_their_database_or_each_other),
         cmocka_unit_test(a_stop_explains_no_failure_that_begins_long_after_it),
         cmocka_unit_test(overload_explains_only_a_slow_service),
