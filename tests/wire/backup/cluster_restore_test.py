@@ -4,6 +4,7 @@
 `make check NAME=backups` tells a longer one, with three machines, S3 and real databases. Usage: cluster_restore_test.py PROGRAM. Needs root.
 """
 
+import json
 import pathlib
 import sys
 from typing import Any
@@ -46,8 +47,14 @@ def a_restore_refuses_a_machine_with_user_data() -> None:
     site.machines[0].run("flotilla", "cluster", "configure", "public", "false")
     site.wait_healthy()
     site.flotilla("exec", "notes", "--", "sh", "-c", "cd $VOLUME_NOTES; echo wrecked >file")
-    site.flotilla("backups", "now")
-    expect(site.flotilla("backups", "verify", "notes", expected=1), "volume notes: failed")
+    [taken] = site.json("backups", "now")
+    check(taken["state"] == "complete" and any(taken.items() <= row.items() for row in site.json("backups", "ls")), f"{taken} is not listed")
+    report = site.flotilla("backups", "verify", "notes", expected=1)
+    [result] = json.loads(site.operator.sh("flotilla backups verify notes --json 2>errors", expected=1))
+    check((result["volume"], result["backup"], result["result"]) == ("notes", taken["id"], "failed") and result["detail"], result)
+    expect(report, f"volume notes: failed: {result['detail']}")
+    check(site.operator.json("tail", "-n", "1", "errors")["error"].endswith("1 of 1 volumes did not pass"), "the error is not JSON")
+    check(site.machines[0].json("flotilla", "cluster", "inspect", "--json"), "cluster inspect printed nothing")
     site.flotilla("exec", "files", "--", "sh", "-c", "echo newer >$VOLUME_MEDIA/file")
     developer = site.json("context", "export", "--access", "deploy", "--project", "shop")["context"]
     expect(site.operator.run("env", f"FLOTILLA_CONTEXT={developer}", "flotilla", "backups", "now"), "complete for your volumes")

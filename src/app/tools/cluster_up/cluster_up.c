@@ -41,8 +41,10 @@ static const struct flag FLAGS_UPGRADE[] = {
     {"dry-run", FLAG_SWITCH, NULL, "Only check the cluster's health, and print its upgrade notes", AT(dry_run)}, FLAGS_SHARED};
 static const struct flag FLAGS_REPLACE[] = {FLAGS_REMOVAL, FLAGS_NEW_MACHINE, FLAGS_SHARED, CLI_FLAG_YES};
 static const struct flag FLAGS_REMOVE[] = {FLAGS_REMOVAL, FLAGS_SSH, CLI_FLAG_YES};
-static const struct flag FLAGS_NODE[] = {
-    {"config", FLAG_TEXT, "FILE", "Server configuration file (default /etc/flotilla/flotilla.yaml)", offsetof(struct up_node_options, config)}};
+#define FLAG_CONFIG {"config", FLAG_TEXT, "FILE", "Server configuration file (default /etc/flotilla/flotilla.yaml)", offsetof(struct up_node_options, config)}
+static const struct flag FLAGS_CONFIGURE[] = {FLAG_CONFIG};
+static const struct flag FLAGS_INSPECT[] = {
+    FLAG_CONFIG, {"json", FLAG_SWITCH, NULL, "Print errors as JSON too", offsetof(struct up_node_options, json)}};
 
 static const struct cli_command COMMANDS[] = {
     {"cluster up", "[MACHINE...]", "Set up a secured cluster over ssh, or add machines to it",
@@ -84,12 +86,12 @@ static const struct cli_command COMMANDS[] = {
     {"cluster inspect", "", "Print this machine's ports and cluster ID as JSON",
      "Run this command as root. flotilla cluster up runs it on each machine.\n",
      "  flotilla cluster inspect\n",
-     FLAGS_OF(FLAGS_NODE), .run = up_run_inspect},
+     FLAGS_OF(FLAGS_INSPECT), .run = up_run_inspect},
     {"cluster configure", "KEY VALUE...", "Change this machine's configuration and reload its node",
      "Run this command as root. The keys are the flags of flotilla server. Comments and other settings\n"
      "are kept. If the server rejects the change, the file is restored.\n",
      "  flotilla cluster configure public true http-tls :8501\n",
-     FLAGS_OF(FLAGS_NODE), .run = up_run_configure},
+     FLAGS_OF(FLAGS_CONFIGURE), .run = up_run_configure},
 };
 
 static const struct cli_topic TOPIC = {"cluster", CLI_ROWS(COMMANDS)};

@@ -228,6 +228,7 @@ int up_update_contexts(struct up *up, const struct up_removal *removal);
 
 struct up_node_options {
     const char *config;
+    bool json;
 };
 
 int up_run_inspect(const struct cli_call *call);

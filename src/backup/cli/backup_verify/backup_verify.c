@@ -19,6 +19,8 @@ enum {
     ERRORS_READ_MAX = 16 * 1024 /* of the end of what a check has printed */
 };
 
+static const char *const RECORDED[] = {"passed", "not_verified", "failed"};
+
 struct verification {
     struct offsite_command_context o; /* has the repository of this volume's backup */
     const json_t *volume;
@@ -27,6 +29,19 @@ struct verification {
     json_t *index;
     const char *caveat; /* what a check that has passed does not prove; may be "" */
 };
+
+/* A later result for the same volume replaces an earlier one. */
+static void add_result(struct offsite_command_context *o, const char *volume, const char *id,
+                       enum verification_result result, const char *detail)
+{
+    const size_t last = json_array_size(o->results) - 1;
+    if (cli_fleet_field_is(json_array_get(o->results, last), "volume", volume)) {
+        (void)json_array_remove(o->results, last);
+    }
+    (void)json_array_append_new(o->results,
+                                json_pack("{ss ss ss ss}", "volume", volume, "backup", id, "result",
+                                          RECORDED[result], "detail", detail));
+}
 
 static bool is_backup_listed(struct verification *v)
 {
@@ -200,6 +215,7 @@ verify_capturing_errors(struct verification *v,
     const int errors = memfd_create("errors", MFD_CLOEXEC);
     const int saved = fcntl(STDERR_FILENO, F_DUPFD_CLOEXEC, 0);
     enum verification_result result = VERIFICATION_NOT_VERIFIED;
+    client_suspend_json_errors(true);
     if (saved < 0 || dup2(errors, STDERR_FILENO) < 0) {
         *ret_reason = strerrordesc_np(errno);
     } else {
@@ -207,6 +223,7 @@ verify_capturing_errors(struct verification *v,
         (void)dup2(saved, STDERR_FILENO);
         *ret_reason = result != VERIFICATION_PASSED ? print_errors(&v->o, errors) : v->caveat;
     }
+    client_suspend_json_errors(false);
     (void)close(saved);
     (void)close(errors);
     return result;
@@ -244,7 +261,6 @@ static enum verification_result verify_archive(struct offsite_command_context *o
 static int verify_one_backup(struct offsite_command_context *o, const json_t *volume,
                              bool *ret_has_expired)
 {
-    static const char *const RECORDED[] = {"passed", "not_verified", "failed"};
     static const char *const PRINTED[] = {"passed", "not verified", "failed"};
     struct verification v = {.o = *o,
                              .volume = volume,
@@ -259,6 +275,7 @@ static int verify_one_backup(struct offsite_command_context *o, const json_t *vo
     *ret_has_expired = code == CLIENT_OK && !is_backup_listed(&v);
     if (*ret_has_expired) {
         offsite_print("volume %s: the repository no longer lists backup %s", v.name, v.id);
+        add_result(o, v.name, v.id, VERIFICATION_NOT_VERIFIED, "the backup has expired");
         return CLIENT_FAILED;
     }
     if (code == CLIENT_OK) { /* the dump keeps its mark, whatever becomes of the archive */
@@ -267,6 +284,7 @@ static int verify_one_backup(struct offsite_command_context *o, const json_t *vo
     }
     offsite_print("volume %s: %s%s%s", v.name, PRINTED[result], reason[0] != '\0' ? ": " : "",
                   reason);
+    add_result(o, v.name, v.id, result, reason);
     const json_t *last = json_object_get(json_object_get(volume, "backup"), "verification");
     const bool is_skipped = result == VERIFICATION_NOT_VERIFIED;
     /* Only a newer backup that passes ends the alert. A backup without a mark is tried again. */

@@ -15,10 +15,36 @@
     }
 #define VERB_ACTION(...) CLI_ACTION_RUN_BY(backups_run_action, __VA_ARGS__)
 
+/* With --json, prints the results that `body` has collected instead of its report. */
+static int run_with_results(struct offsite_command_context *o,
+                            int (*body)(struct offsite_command_context *o))
+{
+    if (!o->work->options.json) {
+        return body(o);
+    }
+    o->results = offsite_keep_json_until_exit(o, json_array());
+    const int output = offsite_mute_output();
+    const int code = body(o);
+    offsite_unmute_output(output);
+    CLIENT_TRY(client_print_json(o->client, o->results));
+    return code;
+}
+
+static int back_up(struct offsite_command_context *o)
+{
+    return run_with_results(o, backup_grant_is_active() ? backup_grant_back_up
+                                                        : offsite_back_up_to_location);
+}
+
+static int verify(struct offsite_command_context *o)
+{
+    return run_with_results(o, backup_verify_volumes);
+}
+
 VERB(run_list, backups_list)
-VERB(run_now, backup_grant_is_active() ? backup_grant_back_up : offsite_back_up_to_location)
+VERB(run_now, back_up)
 VERB(run_schedule, offsite_set_schedule)
-VERB(run_verify, backup_verify_volumes)
+VERB(run_verify, verify)
 VERB(run_restore, volume_restore_verb)
 
 static int run_unschedule(const struct cli_work *work)
@@ -47,14 +73,14 @@ static int run_get(const struct cli_work *work)
 #define FLAGS_VERB                                                                                 \
     {"key", FLAG_TEXT, "FILE", "Run on this machine, with the repository in this key file", AT(key)}, \
     FLAG_CONNECTION
+#define FLAG_JSON   {"json", FLAG_SWITCH, NULL, "Print JSON", AT(common.json)}
 #define FLAG_OUTPUT {"output", FLAG_TEXT, "FILE", "Write to this new file instead of standard output", AT(output)}
 #define FLAG_BACKUP {"backup", FLAG_TEXT, "ID", "Use this backup instead of the newest one", AT(backup)}, \
                     {"cluster", FLAG_TEXT, "ID", "Use the newest backup of this cluster, in a shared repository", AT(cluster)}
 #define FLAG_WAIT   {"wait", FLAG_SECONDS, "DURATION", "Longest wait for a node or a service (default 15m)", AT(wait_s)}
 
 static const struct flag FLAGS_STATUS[] = {CLI_FLAGS_SCOPED};
-static const struct flag FLAGS_PLAIN[] = {FLAGS_VERB};
-static const struct flag FLAGS_LIST[] = {{"json", FLAG_SWITCH, NULL, "Print JSON", AT(common.json)}, FLAGS_VERB};
+static const struct flag FLAGS_PLAIN[] = {FLAG_JSON, FLAGS_VERB};
 static const struct flag FLAGS_UNSCHEDULE[] = {CLI_FLAG_YES, FLAG_CONNECTION};
 static const struct flag FLAGS_SCHEDULE[] = {
     {"cron", FLAG_TEXT, "SCHEDULE", "Times of the backups, in UTC (at first \"" BACKUP_SCHEDULE_DEFAULT "\")", AT(schedule)},
@@ -63,7 +89,7 @@ static const struct flag FLAGS_SCHEDULE[] = {
     FLAGS_VERB};
 
 #define FLAG_PROJECT CLI_FLAG_PROJECT(offsite_options, "Project that the services and volumes belong to")
-static const struct flag FLAGS_VERIFY[] = {FLAG_PROJECT, FLAG_BACKUP, FLAG_WAIT, FLAGS_VERB};
+static const struct flag FLAGS_VERIFY[] = {FLAG_PROJECT, FLAG_BACKUP, FLAG_WAIT, FLAG_JSON, FLAGS_VERB};
 
 static const struct flag FLAGS_RESTORE[] = {
     {"at", FLAG_TEXT, "TIME", "Restore PostgreSQL to this time, such as \"10 minutes ago\", \"2027-01-03 14:05 UTC\" or \"deployment 12\"", AT(at)},
@@ -86,7 +112,7 @@ static const struct cli_command COMMANDS[] = {
      FLAGS_OF(FLAGS_STATUS), CLI_ACTION(backups_show_status, 0, 0), .subject = CLI_ABOUT_PROJECT, .only_reads = true},
     {"backups list", "", "List the backups", "",
      "  flotilla backups ls\n",
-     FLAGS_OF(FLAGS_LIST), VERB_ACTION(run_list, 0, 0)},
+     FLAGS_OF(FLAGS_PLAIN), VERB_ACTION(run_list, 0, 0)},
     {"backups now", "", "Take a backup now, and wait for it",
      "If a volume cannot be read, the backup keeps that volume's previous data, and the exit code is 1.\n"
      "With a project's token, the backup has new copies only of the volumes of that project.\n",

@@ -157,6 +157,7 @@ struct offsite_command_context {
     bool pads_archives;     /* false while nodes of an older version must be able to restore */
     bool reads_stale;       /* see offsite_allow_stale_reads */
     bool is_archive;        /* restic uses the location's archive of logs (wal_archive.h) */
+    json_t *results;        /* the array that --json prints; NULL without that flag */
     /* an array of everything that offsite_keep_json_until_exit was given */
     json_t *owned;
     /* a private directory that is deleted when this process ends */

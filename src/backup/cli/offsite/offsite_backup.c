@@ -614,6 +614,17 @@ static json_t *read_gateway_addresses(struct offsite_command_context *o, const j
     return addresses;
 }
 
+static void add_result(struct backup_run *run, const char *id)
+{
+    struct offsite_command_context *o = run->o;
+    const char *state = o->partial != NULL       ? "partial"
+                        : run->failed[0] != '\0' ? "incomplete"
+                                                 : "complete";
+    const char *where = offsite_is_cluster_location(o) ? offsite_where(o) : "off-site";
+    (void)json_array_append_new(o->results,
+                                json_pack("{ss ss ss}", "id", id, "state", state, "where", where));
+}
+
 static int take_backup(struct backup_run *run)
 {
     struct offsite_command_context *o = run->o;
@@ -655,6 +666,7 @@ static int take_backup(struct backup_run *run)
     }
     CLIENT_TRY(store_main_snapshot(run, &id));
     offsite_record_backup(o, run->index, id);
+    add_result(run, id);
     if (run->failed[0] != '\0') {
         (void)offsite_delete_old_backups(o, run->index, id);
         return client_fail(o->client, CLIENT_FAILED,

@@ -31,6 +31,7 @@ static struct {
     struct buf text;
     bool is_printed; /* `text` was printed unchanged; it is kept in case the command fails */
     bool has_thread;
+    bool is_suspended;
 } held = {.lock = PTHREAD_MUTEX_INITIALIZER};
 
 /* Appends a line to a text, with invalid UTF-8 and control characters replaced. */
@@ -131,7 +132,7 @@ static bool start_thread(void)
 static ssize_t hold_text(void *unused, const char *data, size_t size)
 {
     (void)unused;
-    if (size == 0 || getpid() != held.pid) {
+    if (size == 0 || getpid() != held.pid || held.is_suspended) {
         return write(STDERR_FILENO, data, size);
     }
     (void)pthread_mutex_lock(&held.lock);
@@ -177,6 +178,16 @@ void client_exit_child(int code)
     (void)fflush(NULL);
     print_at_exit(code, NULL);
     _exit(code);
+}
+
+void client_suspend_json_errors(bool is_suspended)
+{
+    (void)pthread_mutex_lock(&held.lock);
+    if (held.text.len > 0 && !held.is_printed) {
+        print_text(buf_bytes(&held.text));
+    }
+    held.is_suspended = is_suspended;
+    (void)pthread_mutex_unlock(&held.lock);
 }
 
 void client_set_error_reason(const char *code)
