@@ -169,6 +169,21 @@ def keys_with_a_prefix_are_printed_and_deleted() -> None:
     equal(script("kv", "delete", "b/", "--recurse"), ("", 'flotilla kv delete: deleted 1 key with prefix "b/"\n'))
 
 
+def znode_changes_accept_json() -> None:
+    path = json.loads(script("kv", "zk", "add", "/turn-", "--sequential", "--json")[0])["path"]
+    for args in ("set", path, "mine"), ("rm", path):
+        equal(script("kv", "zk", *args, "--json"), ("", ""))
+    equal(json.loads(script("kv", "zk", "rm", path, "--json", code=1)[1])["exit_code"], 1)
+
+
+def a_znode_command_warns_that_it_does_not_use_the_api_address() -> None:
+    for servers, warns in ("", True), (f"127.0.0.1:{ZOOKEEPER}", False):
+        # The missing token file ends the command before it connects.
+        done = subprocess.run([PROGRAM, "kv", "zk", "ls", "/", "--token-file", "/no/such/file"], capture_output=True, text=True,
+                              env={**environment(), "FLOTILLA_ZOOKEEPER": servers}, timeout=60, check=False)
+        check(done.returncode != 0 and ("not FLOTILLA_ADDR" in done.stderr) == warns, done)
+
+
 def a_recursive_znode_deletion_prompts_on_a_terminal_and_reports() -> None:
     for path in ("/a/b/c", "/d/e", "/f"):
         script("zk", "create", path, "--parents")
@@ -229,6 +244,7 @@ CASES = [gateway_apply_prompts_on_a_terminal_before_it_deletes, overlapping_subj
          gateway_commands_keep_their_top_level_spellings, a_gateway_rollback_prints_the_same_changes_as_a_diff,
          rollback_without_a_service_prompts_on_a_terminal, queue_deletions_prompt_on_a_terminal_and_report,
          keys_with_a_prefix_are_printed_and_deleted, a_recursive_znode_deletion_prompts_on_a_terminal_and_reports,
+         znode_changes_accept_json, a_znode_command_warns_that_it_does_not_use_the_api_address,
          deregister_removes_exactly_one_instance, a_mistyped_service_name_gets_a_suggestion,
          a_removal_is_not_reported_on_standard_output, ls_lists_services_unless_one_has_that_name]
 

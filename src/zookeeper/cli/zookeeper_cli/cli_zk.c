@@ -160,6 +160,17 @@ static int read_token(struct cli_zk *zk, const char **ret_token)
     return code;
 }
 
+/* The user may believe that the command reads or changes the cluster at that address. */
+static void warn_of_unused_address(const struct cli_zk *zk)
+{
+    const char *address = getenv("FLOTILLA_ADDR");
+    if (address != NULL && address[0] != '\0' && strcmp(address, CLIENT_ADDR_DEFAULT) != 0) {
+        (void)client_fail(&zk->work.client, CLIENT_OK,
+                          "warning: this command uses " KEEPER_DEFAULT ", not FLOTILLA_ADDR; "
+                          "set FLOTILLA_ZOOKEEPER or pass --zookeeper to choose the servers");
+    }
+}
+
 static int connect_to(struct cli_zk *zk)
 {
     struct err_note note = {{0}};
@@ -167,6 +178,9 @@ static int connect_to(struct cli_zk *zk)
     int code = cli_zk_auth_read(zk->work.call, &zk->options.auth, &cfg.auth);
     const char *servers = named_servers(&zk->options);
     code = code == CLIENT_OK && servers == NULL ? open_context(zk, &cfg) : code;
+    if (code == CLIENT_OK && servers == NULL && cfg.relay == NULL) {
+        warn_of_unused_address(zk);
+    }
     code = code == CLIENT_OK ? read_token(zk, &cfg.token) : code;
     if (code == CLIENT_OK && cfg.relay != NULL) {
         code = client_check_relay(cfg.relay, "zookeeper");

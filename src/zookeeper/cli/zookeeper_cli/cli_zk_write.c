@@ -106,6 +106,18 @@ static int hold(struct cli_zk *zk)
     return err == ERR_CANCELED ? CLIENT_OK : cli_zk_lost(zk, &note);
 }
 
+static int print_created(const struct cli_zk *zk, struct bytes path)
+{
+    if (!zk->options.json) {
+        (void)printf("%.*s\n", BYTES_PRINT(path));
+        return client_print(&zk->work.client, (struct bytes){NULL, 0});
+    }
+    json_t *row = json_pack("{ss%}", "path", (const char *)path.data, path.len);
+    const int code = client_print_json(&zk->work.client, row);
+    json_decref(row);
+    return code;
+}
+
 static int create(struct cli_zk *zk, struct jute_request *request)
 {
     struct jute_answer answer;
@@ -119,9 +131,7 @@ static int create(struct cli_zk *zk, struct jute_request *request)
     if (code != CLIENT_OK) {
         return code;
     }
-    struct bytes path = jute_read_buffer(&answer.body);
-    (void)printf("%.*s\n", BYTES_PRINT(path));
-    code = client_print(&zk->work.client, (struct bytes){NULL, 0});
+    code = print_created(zk, jute_read_buffer(&answer.body));
     return code == CLIENT_OK && zk->options.ephemeral ? hold(zk) : code;
 }
 

@@ -25,12 +25,12 @@
 static const struct flag FLAGS_ZK_LS[] = {
     FLAG_ZK_RECURSE("List all descendants with their full paths"), FLAGS_ZK, FLAG_ZK_JSON};
 static const struct flag FLAGS_ZK_READ[] = {FLAGS_ZK, FLAG_ZK_JSON};
-static const struct flag FLAGS_ZK_SET[] = {FLAG_ZK_VERSION, FLAGS_ZK};
+static const struct flag FLAGS_ZK_SET[] = {FLAG_ZK_VERSION, FLAGS_ZK, FLAG_ZK_JSON};
 static const struct flag FLAGS_ZK_RM[] = {
     FLAG_ZK_RECURSE("Delete all descendants too"), FLAG_ZK_VERSION,
     {"yes", FLAG_SWITCH, NULL, "Do not ask for confirmation (short: -y)",
      offsetof(struct cli_zk_options, yes)},
-    FLAG_ALIAS("y", "yes"), FLAGS_ZK};
+    FLAG_ALIAS("y", "yes"), FLAGS_ZK, FLAG_ZK_JSON};
 static const struct flag FLAGS_ZK_ACL[] = {
     FLAG_ZK_RECURSE("Include all descendants"), FLAG_ZK_VERSION, FLAGS_ZK, FLAG_ZK_JSON};
 static const struct flag FLAGS_ZK_CREATE[] = {
@@ -47,7 +47,7 @@ static const struct flag FLAGS_ZK_CREATE[] = {
      offsetof(struct cli_zk_options, parents)},
     {"acl", FLAG_TEXT, "ACL", "ACL of the new znode (default world:anyone:cdrwa)",
      offsetof(struct cli_zk_options, acl)},
-    FLAGS_ZK};
+    FLAGS_ZK, FLAG_ZK_JSON};
 #define FLAG_MOVE_ADDR                                                                             \
     {"addr", FLAG_TEXT, "[https://]HOST[:PORT]", "Flotilla node to connect to (default"              \
      " FLOTILLA_ADDR, then 127.0.0.1:8500)", offsetof(struct cli_move_options, addr)}
