@@ -155,15 +155,15 @@ function warnOfAddons(app, machine) {
 
 /* Newer versions of Node.js need libatomic, which a minimal server lacks. env.sh uses the copy only on such a server. */
 function addLibatomic(binary, directory, machine) {
-  if (machine !== os.machine()) {
-    if (parse(process.version)[0] < FIRST_MAJOR_WITH_LIBATOMIC) return;
-    console.warn(`Warning: Node.js ${process.version} needs libatomic, which cannot be included for ${machine}. Install the package libatomic1 on those nodes.`);
-    return;
-  }
-  // This variable does the work of ldd, which a small image lacks.
-  const listed = spawnSync(binary, ['--version'], { encoding: 'utf8', env: { ...process.env, LD_TRACE_LOADED_OBJECTS: '1' } }).stdout || '';
+  // This variable does the work of ldd, which a small image lacks. The list is empty if the binary cannot run here.
+  const trace = { encoding: 'utf8', env: { ...process.env, LD_TRACE_LOADED_OBJECTS: '1' } };
+  const listed = (machine === os.machine() && spawnSync(binary, ['--version'], trace).stdout) || '';
   const found = /libatomic\.so\.1 => (\/\S+)/.exec(listed);
-  if (found) fs.cpSync(found[1], path.join(directory, 'lib/libatomic.so.1'), { dereference: true });
+  if (found) {
+    fs.cpSync(found[1], path.join(directory, 'lib/libatomic.so.1'), { dereference: true });
+  } else if (listed ? listed.includes('libatomic') : parse(process.version)[0] >= FIRST_MAJOR_WITH_LIBATOMIC) {
+    console.warn(`Warning: Node.js ${process.version} needs libatomic, which cannot be included for ${machine}. Install the package libatomic1 on those nodes.`);
+  }
 }
 
 async function main() {

@@ -202,6 +202,15 @@ def missing_libatomic_is_reported_for_another_architecture() -> None:
     check("Install the package libatomic1" in done.stderr and "includes Node.js v26.0.0 for other" in done.stdout, done)
 
 
+def missing_libatomic_is_reported_for_this_architecture() -> None:
+    directory = init({"package.json": package(start="node a.js")})[0]
+    write(directory.parent, {"node": "#!/bin/sh\n", "version.cjs": "Object.defineProperty(process, 'version', {value: 'v26.0.0'});\n"
+                             "Object.defineProperty(process, 'config', {value: {variables: {}}});\n"
+                             f"process.execPath = '{directory.parent}/node';"})  # not executable, like a binary for another C library
+    done = shell(directory, "node --require ../version.cjs .flotilla/prepare.cjs")
+    check("Install the package libatomic1" in done.stderr, done)
+
+
 def libatomic_is_included_without_ldd() -> None:
     directory = init({"package.json": package(start="node a.js")})[0]
     write(directory.parent, {"bin/ldd": "#!/bin/sh\nexit 127\n"})
@@ -248,7 +257,8 @@ CASES = [the_start_command_of_railway_is_used, nx_builds_only_a_project_with_a_b
          a_server_gets_a_production_command, a_site_is_built_for_the_top_of_its_host, the_lock_file_selects_the_package_manager_and_its_version,
          a_server_gets_the_front_end_that_it_serves, shared_packages_are_built_in_the_order_of_their_dependencies, the_applications_of_nx_are_services,
          variables_are_connected_or_listed, sveltekit_gets_its_node_adapter, the_links_of_a_standalone_server_stay_valid,
-         a_newer_node_is_supplied_or_reported, missing_libatomic_is_reported_for_another_architecture, libatomic_is_included_without_ldd]
+         a_newer_node_is_supplied_or_reported, missing_libatomic_is_reported_for_another_architecture,
+         missing_libatomic_is_reported_for_this_architecture, libatomic_is_included_without_ldd]
 
 if __name__ == "__main__":
     with tempfile.TemporaryDirectory() as HOME:
