@@ -197,11 +197,12 @@ static const uint8_t *find_text(struct bytes text, const char *part)
     return memmem(text.data, text.len, part, strlen(part));
 }
 
+/* The CLI puts the flag after another parameter. A project's name may contain "dry-run" too. */
 static bool is_submission(struct bytes request)
 {
     const struct bytes line = bytes_of(request.data, bytes_find(request, '\n'));
     return bytes_has_prefix(line, BYTES_LITERAL("POST /v1/fleet/projects/")) &&
-           find_text(line, "/deployments?") != NULL && find_text(line, "dry-run") == NULL;
+           find_text(line, "/deployments?") != NULL && find_text(line, "&dry-run") == NULL;
 }
 
 /* Records that the deployment begins, which the cluster refuses after a cancellation. The session
@@ -228,31 +229,29 @@ static bool begin_deployment(struct build_relay *relay)
     return relay->is_submitted;
 }
 
-/* Returns a connection to the node that has got the request's head, or -1. The CLI sends one
- * request on each connection. */
-static int open_api_connection(struct relayed *c)
+int build_relay_open_api_connection(struct build_relay *relay, int client)
 {
-    struct build_relay *relay = c->relay;
+    uint8_t data[PIECE_BYTES] = {0};
+    struct bytes request = {data, 0};
     char header[PUSH_HOST_MAX];
     const uint8_t *end = NULL;
-    while ((end = find_text(bytes_of(c->data, c->len), "\r\n\r\n")) == NULL) {
-        const ssize_t len = recv(c->fd, c->data + c->len, sizeof(c->data) - c->len, 0);
+    while ((end = find_text(request, "\r\n\r\n")) == NULL) {
+        const ssize_t len = recv(client, data + request.len, sizeof(data) - request.len, 0);
         if (len <= 0) {
             return -1;
         }
-        c->len += (size_t)len;
+        request.len += (size_t)len;
     }
     (void)snprintf(header, sizeof(header), TOKEN_HEADER "%s", relay->key);
-    const struct bytes request = bytes_of(c->data, c->len);
-    const uint8_t *found = find_text(bytes_of(c->data, (size_t)(end - c->data)), header);
+    const uint8_t *found = find_text(bytes_of(data, (size_t)(end - data)), header);
     const bool may_pass = found != NULL && (!is_submission(request) || relay->is_submitted ||
                                             begin_deployment(relay));
     const int node = may_pass ? connect_to(&relay->api) : -1;
     if (node < 0) {
         return -1;
     }
-    const size_t at = (size_t)(found - c->data);
-    (void)(send_all(node, bytes_of(c->data, at + strlen(TOKEN_HEADER))) &&
+    const size_t at = (size_t)(found - data);
+    (void)(send_all(node, bytes_of(data, at + strlen(TOKEN_HEADER))) &&
            send_all(node, bytes_of_str(relay->token)) &&
            send_all(node, bytes_from(request, at + strlen(header))));
     return node;
@@ -280,7 +279,7 @@ static void serve_connection(struct relayed *c)
         return;
     }
     const int outside = net_addr_port(&to) == SANDBOX_API_PORT && net_addr_is_loopback(&to)
-                            ? open_api_connection(c)
+                            ? build_relay_open_api_connection(c->relay, c->fd)
                             : open_outside_connection(c->relay, &to);
     if (outside >= 0) {
         copy_streams(c, outside);
