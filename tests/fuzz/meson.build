@@ -58,6 +58,7 @@ fuzz_targets = [
   ['build_relay', 'project', [app_dep, declare_dependency(link_args: '-Wl,--wrap=socket,--wrap=connect')], 'build_relay'],
   ['push_settings', 'project', [io_dep], 'push_settings'],
   ['dockerfile', 'fleet', [app_dep], 'dockerfile'],
+  ['init_readers', 'importer', [app_dep], 'init_readers'],
   ['netplan', 'network', [io_dep], 'netplan'],
   ['sftp', 'backup', [app_dep], 'sftp'],
   ['backup_script', 'backup', [core_dep], 'backup_script'],
@@ -92,7 +93,7 @@ fuzz_seconds = {'native_histogram': 1, 'request_pack': 1, 'dns_override': 1, 'ad
 fuzz_seconds += {'partial_result': 1, 'series_query': 1}
 fuzz_seconds += {'smtp': 1, 'git_protocol': 1, 'gitignore': 1, 'context': 1, 'ssh_session': 1}
 fuzz_seconds += {'push_settings': 1, 'dockerfile': 1, 'netplan': 1, 'sftp': 1, 'backup_script': 1, 'wal_time': 1}
-fuzz_seconds += {'no_proxy': 1, 'gateway_report': 1, 'build_relay': 1}
+fuzz_seconds += {'no_proxy': 1, 'gateway_report': 1, 'build_relay': 1, 'init_readers': 1}
 fuzz_seconds += {'nacos': 1, 'nacos_export': 1, 'alert_journal': 1, 'volume_unpack': 2, 'layers_filter': 2}
 
 fuzz_runner = find_program('run')
