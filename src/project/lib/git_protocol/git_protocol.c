@@ -31,6 +31,19 @@ bool git_is_object_id(struct bytes text)
     return ok;
 }
 
+struct bytes git_parse_push_url(bool is_post, struct bytes path, struct bytes service)
+{
+    struct bytes name = bytes_of(path.data, bytes_find(path, '/'));
+    const struct bytes rest = bytes_from(path, name.len);
+    const bool is_push =
+        is_post ? bytes_eq_str(rest, "/" GIT_PUSH_SERVICE)
+                : bytes_eq_str(rest, "/info/refs") && bytes_eq_str(service, GIT_PUSH_SERVICE);
+    if (bytes_eq_str(bytes_from(name, bytes_find(name, '.')), ".git")) {
+        name.len -= strlen(".git");
+    }
+    return is_push ? name : BYTES_LITERAL("");
+}
+
 /* Source: git-check-ref-format(1). */
 bool git_is_branch_name(struct bytes name)
 {

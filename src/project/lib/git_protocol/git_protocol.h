@@ -6,6 +6,8 @@
 
 #include "bytes/bytes.h"
 
+#define GIT_PUSH_SERVICE "git-receive-pack"
+
 enum {
     /* Limit (count): The branches and tags in one push. */
     GIT_COMMANDS_MAX = 256,
@@ -33,6 +35,9 @@ struct git_push {
 bool git_is_object_id(struct bytes text);
 /* True if git accepts the name for a branch, and no program would take it for an option. */
 bool git_is_branch_name(struct bytes name);
+/* Returns the repository's name, without ".git", if a request belongs to a push, or else an empty
+ * name. `path` begins with that name, and `service` is the query parameter. */
+struct bytes git_parse_push_url(bool is_post, struct bytes path, struct bytes service);
 /* Errors: ERR_BAD_INPUT, ERR_TOO_LARGE. */
 ERR_CHECKED enum err git_parse_push(struct bytes request, struct git_push *ret_push);
 

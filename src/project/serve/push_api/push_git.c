@@ -19,8 +19,6 @@
 
 #include <unistd.h>
 
-#define SERVICE "git-receive-pack"
-
 enum {
     MIB_SHIFT = 20
 };
@@ -138,10 +136,10 @@ static void on_body_piece(struct http_request *http, struct bytes piece)
 static void begin_response(struct http_request *http, uint8_t mark)
 {
     const struct http_field uncached = {BYTES_LITERAL("Cache-Control"), BYTES_LITERAL("no-store")};
-    const char *type = mark != PUSH_SESSION_ACCEPTS        ? "text/plain; charset=utf-8"
-                       : http->method == HTTP1_METHOD_POST ? "application/x-" SERVICE "-result"
-                                                           : "application/x-" SERVICE
-                                                             "-advertisement";
+    const char *type = mark != PUSH_SESSION_ACCEPTS ? "text/plain; charset=utf-8"
+                       : http->method == HTTP1_METHOD_POST
+                           ? "application/x-" GIT_PUSH_SERVICE "-result"
+                           : "application/x-" GIT_PUSH_SERVICE "-advertisement";
     /* Not 503, which a gateway would count against the node's API. */
     http_respond_begin(http,
                        &(struct http_answer){mark == PUSH_SESSION_ACCEPTS ? 200 : 409,
@@ -345,22 +343,6 @@ static void start_session(const struct web_ask *request, const json_t *job, uint
 
 /* ---- requests -------------------------------------------------------------------------------- */
 
-/* Returns the project of a request that belongs to a push, or an empty name. */
-static struct bytes parse_push_request(const struct web_ask *request)
-{
-    struct bytes project = bytes_of(request->rest.data, bytes_find(request->rest, '/'));
-    const struct bytes rest = bytes_from(request->rest, project.len);
-    struct bytes service = {NULL, 0};
-    (void)web_param(request, "service", &service);
-    const bool is_push = request->http->method == HTTP1_METHOD_POST
-                             ? bytes_eq_str(rest, "/" SERVICE)
-                             : bytes_eq_str(rest, "/info/refs") && bytes_eq_str(service, SERVICE);
-    if (bytes_eq_str(bytes_from(project, bytes_find(project, '.')), ".git")) {
-        project.len -= strlen(".git");
-    }
-    return is_push ? project : BYTES_LITERAL("");
-}
-
 static void serve_project(const struct web_ask *request, struct bytes project)
 {
     const struct push_api *api = api_of(request);
@@ -391,7 +373,10 @@ static void serve_project(const struct web_ask *request, struct bytes project)
 
 static void handle_git(const struct web_ask *request)
 {
-    const struct bytes project = parse_push_request(request);
+    struct bytes service = {NULL, 0};
+    (void)web_param(request, "service", &service);
+    const struct bytes project =
+        git_parse_push_url(request->http->method == HTTP1_METHOD_POST, request->rest, service);
     if (project.len == 0) {
         http_respond_text(request->http, 403,
                           "This address only accepts git push. It is not a copy of your "
