@@ -1,4 +1,4 @@
-# Benchmarks of single modules; they are built with everything so that they stay true, and run by hand or by bench/run.
+# The programs of `make bench`. They are built with everything, so that they keep compiling.
 executable('http1_parse', 'http1_parse.c', dependencies: [proto_dep])
 executable('loop_echo', 'loop_echo.c', dependencies: [io_dep])
 executable('lanes', 'lanes.c', dependencies: [node_dep])

@@ -18,7 +18,7 @@ LENGTHS = {
     OLDEST_LIST: 650,
     ".clang-format-ignore": 17,
     "tools/exempt/clang-tidy.txt": 9,
-    "tools/exempt/mypy.txt": 396,
+    "tools/exempt/mypy.txt": 395,
     "tools/exempt/shellcheck.txt": 5,
     "tools/exempt/tsc.txt": 131,
 }
