@@ -1,7 +1,6 @@
 /* Validates the project keys of a service file, and converts names. See manifest_project.h. */
 #include "manifest/manifest_project.h"
 
-#include "access/access_project.h"
 #include "text/text.h"
 
 struct bytes manifest_project_label(struct bytes project, char dest[MANIFEST_NAME_MAX])
@@ -162,19 +161,6 @@ const char *manifest_validate_offer(struct bytes text)
                ? NULL
                : "expected one project after \"to\", as in \"service to shop-staging\", "
                  "\"service to shop-*\" or \"service to *\"";
-}
-
-bool manifest_offers(const struct manifest *manifest, struct bytes kind, struct bytes name,
-                     struct bytes project)
-{
-    for (uint32_t i = 0; i < manifest->offer.count; i++) {
-        const struct manifest_offer offer = manifest_parse_offer(manifest->offer.at[i].name);
-        if (bytes_eq(offer.kind, kind) && bytes_eq(offer.name, name) &&
-            access_project_matches(offer.projects, project)) {
-            return true;
-        }
-    }
-    return false;
 }
 
 static bool is_host_variable(struct bytes name)

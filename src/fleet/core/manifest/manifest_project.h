@@ -55,9 +55,6 @@ struct manifest_offer {
 };
 
 struct manifest_offer manifest_parse_offer(struct bytes entry);
-/* True if the file offers the thing to `project`. The name must be as the file has it. */
-bool manifest_offers(const struct manifest *manifest, struct bytes kind, struct bytes name,
-                     struct bytes project);
 
 shape_fault_fn manifest_validate_offer;
 /* Return a message that says why a project's name, or the project keys together, are invalid;
