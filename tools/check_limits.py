@@ -40,7 +40,7 @@ HEADINGS = {
     "platform": "HTTP, TLS and flags", "base": "General",
 }
 SHARED_HEADINGS = {**dict.fromkeys(("telemetry", "metrics", "traces", "alerts"), "logs"),
-                   **dict.fromkeys(("network", "backup", "importer"), "fleet")}
+                   **dict.fromkeys(("network", "backup", "importer", "project"), "fleet")}
 UNITS = {  # each with the larger units in which a value is shown if they divide it
     "count": ((1, ""),),
     "bytes": ((1 << 30, " GiB"), (1 << 20, " MiB"), (1 << 10, " KiB"), (1, " bytes")),

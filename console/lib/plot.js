@@ -1,4 +1,4 @@
-/* Charts of numbers over time (ADR 0154). A series is { name, points: [[ms, value], ...], tone }, the oldest point first. */
+/* Charts of numbers over time (ADR 0054). A series is { name, points: [[ms, value], ...], tone }, the oldest point first. */
 import { h, redraw, styles } from './dom.js';
 import { clock, count, duration, number, orInfinite } from './format.js';
 import { t } from './i18n.js';

@@ -1,4 +1,4 @@
-/* The dependency graph of the cluster: services, streams, databases and the gateway (ADR 0156).
+/* The dependency graph of the cluster: services, streams, databases and the gateway (ADR 0086).
  *
  * A graph is { nodes, edges, warnings, hasTraffic }.
  * nodes: a Map from an ID to { id, name, kind, project, into, out }, where `into` and `out` are edges. The ID of a service is its name,

@@ -1,4 +1,4 @@
-/* Stores each dashboard as a JSON document in one key of the key/value store (ADR 0088). */
+/* Stores each dashboard as a JSON document in one key of the key/value store (ADR 0157). */
 import { del, get, Refusal, request } from '../lib/api.js';
 import { bytes as size } from '../lib/format.js';
 import { t } from '../lib/i18n.js';

@@ -1,4 +1,4 @@
-/* The service map: all services, streams and databases as a graph, and the same facts as tables (ADR 0156). */
+/* The service map: all services, streams and databases as a graph, and the same facts as tables (ADR 0086). */
 import { get } from '../lib/api.js';
 import { h, styles } from '../lib/dom.js';
 import { count, duration, flag, number, percent, plural, words } from '../lib/format.js';

@@ -59,7 +59,7 @@ static const struct note {
     NOTE(VOLUMES, "The upgrade schedules no [backups](../guides/backups.md), and a volume without one is listed as a problem", "At feature version 5, run `flotilla backups schedule`"),
     NOTE(VOLUMES, "A backup fails if any stage of its [dump's pipeline](../guides/backups.md#make-databases-consistent) fails. Earlier versions cannot read the backups of feature version 5", "Check the first backup after the upgrade"),
     NOTE(GUARDS, "A narrower route's guard still lifts [guards of other kinds](gateway.md#combined-guards), which is listed as `guard_lifted`", "Nothing. `guards: combine` or `guards: replace` in the gateway file ends the problem"),
-    NOTE(ALWAYS, "`backup` and `offsite schedule` shorten the retention only with `--keep`. `gateway apply` [keeps the certificates](gateway-file.md#certificates) of `cluster up`, and `route add` keeps `private_paths`, and `scheme` beside `auth`", "Nothing. The commands say what they keep"),
+    NOTE(ALWAYS, "`cluster backup` and `backups schedule` shorten the retention only with `--keep`. `gateway apply` [keeps the certificates](gateway-file.md#certificates) of `cluster up`, and `gateway route add` keeps `private_paths`, and `scheme` beside `auth`", "Nothing. The commands say what they keep"),
     NOTE(ALWAYS, "Read-only tokens get [placeholders](access-control.md#what-viewers-see) for commands and header values. Older deploy contexts can still use the key `user`", "Replace the contexts that `flotilla node doctor` names. For a [private API](access-control.md#private-api), set `network.private_api` to 1"),
 
     {.heading = "From feature version 3 or lower", .level = LEVEL_THIRD},

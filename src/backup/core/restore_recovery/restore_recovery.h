@@ -1,4 +1,4 @@
-/* Decides how the cluster ends a restore whose command has died (ADR 0207). The same holds for an
+/* Decides how the cluster ends a restore whose command has died (ADR 0193). The same holds for an
  * undo, a move and a copy to or from an archive.
  *
  * Such a command locks its volumes on up to three nodes (restore_locks.h). Each node keeps a record

@@ -1,4 +1,4 @@
-/* Keeps the cluster's one list of problems on every node (ADR 0113).
+/* Keeps the cluster's one list of problems on every node (ADR 0114).
  *
  * Every PROBLEM_ROUND, the monitor calls the sources that the subsystems have added, lists the
  * problems that have lasted for their code's delay, adds those that the other nodes have reported,

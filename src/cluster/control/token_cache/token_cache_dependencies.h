@@ -1,5 +1,5 @@
 /* Remembers which streams and services the clients of this process have used recently, and exports
- * them as the metric flotilla_dependency_info for the service map (ADR 0156).
+ * them as the metric flotilla_dependency_info for the service map (ADR 0086).
  *
  * Any thread may call these functions. They take a lock, so do not call them for each message. */
 #ifndef TOKEN_CACHE_TOKEN_CACHE_DEPENDENCIES_H

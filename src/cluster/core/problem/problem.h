@@ -1,4 +1,4 @@
-/* A problem: a state of the cluster that an operator must know of (ADR 0113).
+/* A problem: a state of the cluster that an operator must know of (ADR 0114).
  *
  * A problem is identified by its code, its subject and its part. Its texts are not stored: they are
  * made from the code's templates (codes.h) and the parameters. */

@@ -1,10 +1,9 @@
 /* Preserves the services and checks of agents across a restore (restore.h).
  *
- * Consul agents register their services and checks again after a restore. Flotilla's agents keep no
- * state (ADR 0036), so the commit copies their registrations into the new state, and none is ever
- * missing. The copy uses transactions, which find a node by name, because the node's number may
- * belong to another node in the backup. Anything else that the backup has on such a node is
- * restored too. */
+ * Consul agents register their services and checks again after a restore. Here, the commit copies
+ * their registrations into the new state, so none is ever missing. The copy uses transactions,
+ * which find a node by name, because the node's number may belong to another node in the backup.
+ * Anything else that the backup has on such a node is restored too. */
 #include "restore_merge/restore_priv.h"
 
 #include "external_node/external_node_departed.h"

@@ -6,7 +6,7 @@
  *
  * The answer comes when the state is the snapshot's, on a majority and here: all of it by ours
  * (docs/adr/0010-restore-into-a-running-cluster.md), what Consul's API shows by Consul's
- * (docs/adr/0041-consuls-snapshot-is-merged-at-one-entry.md).
+ * (docs/adr/0037-consuls-snapshots.md).
  *
  * Source: Consul's HTTP API, "Snapshot". */
 #include "archive/archive.h"

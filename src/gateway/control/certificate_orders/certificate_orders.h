@@ -1,5 +1,5 @@
 /* Orders and renews a certificate for the hosts of the routes, once the gateway's
- * configuration has a `certificates` section (ADR 0076, ADR 0106).
+ * configuration has a `certificates` section (ADR 0075, ADR 0106).
  *
  *   scan (worker thread) -> commit the next try -> ACME order -> commit the certificate or error
  *

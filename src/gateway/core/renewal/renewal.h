@@ -1,4 +1,4 @@
-/* Decides how and when a certificate is ordered, retried, renewed and removed (ADR 0076).
+/* Decides how and when a certificate is ordered, retried, renewed and removed (ADR 0075).
  *
  * The schedule of a host is the `next_try_ms` of its row, in cluster time, so a step of the wall
  * clocks does not move it. The wall clock is compared only with the dates in certificates.

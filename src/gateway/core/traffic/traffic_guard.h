@@ -18,7 +18,7 @@
  * If guards combine (ADR 0166), a request that has any guard also inherits from the guards of its
  * host to which its route is an exception. It inherits each *kind* of guard that no nearer route
  * replaces or names in `skip_guards`. A `public` route inherits nothing in this way.
- * Guards with the same paths are *alternatives* (ADR 0195): a request needs the credentials of only
+ * Guards with the same paths are *alternatives* (ADR 0166): a request needs the credentials of only
  * one of them, but still the address lists and client certificates of all.
  *
  * A route with a fixed 4xx response, and a route that this version rejects, also take the other

@@ -1,4 +1,4 @@
-/* Implements HTTP/2 connections to instances, using nghttp2 (ADR 0078).
+/* Implements HTTP/2 connections to instances, using nghttp2 (ADR 0023).
  *
  * A connection serves requests after the instance's SETTINGS frame has arrived, so a server that
  * does not speak HTTP/2 never gets a request. An endpoint gets a further connection when the others

@@ -1,4 +1,4 @@
-/* The instance feed keeps the instances of a replaced gateway current while it drains (ADR 0196).
+/* The instance feed keeps the instances of a replaced gateway current while it drains (ADR 0169).
  * The feed is a file in memory. The new gateway appends to it, and the old gateway reads it. */
 #ifndef GATEWAY_GATEWAY_FEED_H
 #define GATEWAY_GATEWAY_FEED_H

@@ -1,4 +1,4 @@
-/* Chooses the labels of loopback targets (ADR 0184). Such a target gets an `instance` label that
+/* Chooses the labels of loopback targets (ADR 0144). Such a target gets an `instance` label that
  * names its node, unless the store has its `up` series only with the loopback address. */
 #include "scrape/scrape_priv.h"
 

@@ -1,5 +1,5 @@
 /* Remembers the series of one scraped target, so that a series gets a staleness marker when it ends
- * (ADR 0081). This file does no I/O, and only one thread may use a set at a time. */
+ * (ADR 0141). This file does no I/O, and only one thread may use a set at a time. */
 #ifndef SCRAPE_SCRAPE_SERIES_H
 #define SCRAPE_SCRAPE_SERIES_H
 

@@ -131,7 +131,7 @@ void broker_pause_publisher_or_peer(struct broker *broker, struct broker_paused_
 /* Resumes the publishers that wait at `gate`. Must also be called before the gate is freed. */
 void broker_resume_publishers(struct broker *broker, struct broker_paused_publishers *gate);
 
-/* ---- barriers (ADR 0097) --------------------------------------------------------------------- */
+/* ---- barriers (ADR 0043) --------------------------------------------------------------------- */
 
 /* A frontend that responds to a request before it publishes the messages that the request
  * causes. */

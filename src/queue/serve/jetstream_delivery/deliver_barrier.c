@@ -1,5 +1,5 @@
 /* Implements barriers, with which a client waits until a push consumer has sent what it can send
- * now (ADR 0097). The client's edge sends PULL_BARRIER to the stream's home edge, which:
+ * now (ADR 0043). The client's edge sends PULL_BARRIER to the stream's home edge, which:
  *
  *   1. makes a linearizable read, so that the tables show every acknowledged publish,
  *   2. waits until the consumer is idle, or until a round that began after the read has ended,

@@ -1,4 +1,4 @@
-/* Records which streams a NATS client publishes to and consumes, for the service map (ADR 0156).
+/* Records which streams a NATS client publishes to and consumes, for the service map (ADR 0086).
  *
  * A connection remembers the uses that it has recorded in the current period. Most messages
  * therefore cost only a search of a short array. */

@@ -401,7 +401,7 @@ static struct bytes push_consumer_subject_of_op(const struct nats_conn *conn,
 }
 
 /* True if `op` would overtake deliveries that the client has caused, and has to wait for them. A
- * delivery is synced to disk after the response to the request that caused it (ADR 0097). */
+ * delivery is synced to disk after the response to the request that caused it (ADR 0043). */
 static bool must_wait_for_push_deliveries(struct nats_conn *conn, const struct natsmsg_op *op)
 {
     struct broker *broker = conn->edge->broker;

@@ -11,7 +11,7 @@
  *      four-byte substring (gram) of a long token is a filter key.
  *
  * A word is a maximal run of at least WORD_MIN letters and bytes above 127 that is not a
- * hexadecimal number. A section's vocabulary lists its distinct words (ADR 0162):
+ * hexadecimal number. A section's vocabulary lists its distinct words (ADR 0048):
  *
  *   3. A word of a needle, at any position, is always inside a word of the line. Either the
  *      vocabulary lists that word and the token filter has its key, or the vocabulary was full and

@@ -1,6 +1,6 @@
 /* Private declarations of the series_block module.
  *
- * docs/internals/disk-format.md describes the byte layout, and ADR 0136 gives the reasons. A block
+ * docs/internals/disk-format.md describes the byte layout, and ADR 0137 gives the reasons. A block
  * is a tree of compressed pages, in which each reference holds the checksum of its page:
  *
  *   header --> sources

@@ -1,4 +1,4 @@
-/* Finds the totals that several processes have written under one source (ADR 0182).
+/* Finds the totals that several processes have written under one source (ADR 0141).
  *
  * The total of one process falls only at a reset. A fall is not taken for a reset if a sample next
  * to it has come sooner than a process can restart, or if the total soon falls again from at least

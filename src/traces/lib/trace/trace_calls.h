@@ -1,4 +1,4 @@
-/* Counts the calls between services as their spans arrive (ADR 0145).
+/* Counts the calls between services as their spans arrive (ADR 0086).
  *
  * The node that stores a span makes a summary of it. All summaries of one trace go to one node,
  * whose call table pairs each span with its parent. A span may arrive before or after its parent,

@@ -1,5 +1,5 @@
 /* The rules for the discovery roots, the subtrees in which Curator, Spring Cloud ZooKeeper and
- * Dubbo register services (docs/adr/0125-tokens-decide-under-the-discovery-roots.md).
+ * Dubbo register services (docs/adr/0012-instances-in-znodes.md).
  *
  *   1. Below both roots, a client's token decides and the ACLs of znodes do not apply. Dubbo gives
  *      even the shared parents an ACL that admits only their creator.
