@@ -50,10 +50,15 @@ def a_restore_refuses_a_machine_with_user_data() -> None:
     [taken] = site.json("backups", "now")
     check(taken["state"] == "complete" and any(taken.items() <= row.items() for row in site.json("backups", "ls")), f"{taken} is not listed")
     report = site.flotilla("backups", "verify", "notes", expected=1)
-    [result] = json.loads(site.operator.sh("flotilla backups verify notes --json 2>errors", expected=1))
+    unknown, result = json.loads(site.operator.sh("flotilla backups verify absent notes --json 2>errors", expected=1))
+    check((unknown["volume"], unknown["result"]) == ("absent", "not_verified"), unknown)
     check((result["volume"], result["backup"], result["result"]) == ("notes", taken["id"], "failed") and result["detail"], result)
     expect(report, f"volume notes: failed: {result['detail']}")
-    check(site.operator.json("tail", "-n", "1", "errors")["error"].endswith("1 of 1 volumes did not pass"), "the error is not JSON")
+    expect(site.operator.run("cat", "errors"), "volume notes: verifying backup")
+    # In a project's directory, the caller prints a note before the node's error.
+    site.operator.write("any/flotilla.yaml", "edition: 2\nname: any\nrun: exit\n")
+    *_, last_line = site.operator.sh("cd any; flotilla backups verify --json 2>&1", expected=1).splitlines()
+    expect(json.loads(last_line)["error"], "volumes did not pass")
     check(site.machines[0].json("flotilla", "cluster", "inspect", "--json"), "cluster inspect printed nothing")
     site.flotilla("exec", "files", "--", "sh", "-c", "echo newer >$VOLUME_MEDIA/file")
     developer = site.json("context", "export", "--access", "deploy", "--project", "shop")["context"]

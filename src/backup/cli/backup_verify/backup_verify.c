@@ -30,17 +30,12 @@ struct verification {
     const char *caveat; /* what a check that has passed does not prove; may be "" */
 };
 
-/* A later result for the same volume replaces an earlier one. */
 static void add_result(struct offsite_command_context *o, const char *volume, const char *id,
                        enum verification_result result, const char *detail)
 {
-    const size_t last = json_array_size(o->results) - 1;
-    if (cli_fleet_field_is(json_array_get(o->results, last), "volume", volume)) {
-        (void)json_array_remove(o->results, last);
-    }
-    (void)json_array_append_new(o->results,
-                                json_pack("{ss ss ss ss}", "volume", volume, "backup", id, "result",
-                                          RECORDED[result], "detail", detail));
+    offsite_put_result(o, "volume",
+                       json_pack("{ss ss ss ss}", "volume", volume, "backup", id, "result",
+                                 RECORDED[result], "detail", detail));
 }
 
 static bool is_backup_listed(struct verification *v)
@@ -307,6 +302,13 @@ static int verify_volume(struct offsite_command_context *o, const json_t *volume
                                                      : code;
 }
 
+static int reject_unknown_name(struct offsite_command_context *o, const char *name)
+{
+    const char *detail = "neither a volume nor a service with volumes";
+    add_result(o, name, "", VERIFICATION_NOT_VERIFIED, detail);
+    return client_fail(o->client, CLIENT_FAILED, "%s is %s", name, detail);
+}
+
 static void add_volumes_with_backups(const json_t *volumes, json_t *names)
 {
     JSON_IN_FOREACH (volume, volumes) {
@@ -346,10 +348,7 @@ int backup_verify_volumes(struct offsite_command_context *o)
         const char *name = json_object_iter_key(at);
         const json_t *volume = cli_volume_find(listing, name);
         CLIENT_TRY(backup_grant_check_volume(o, name));
-        const int code =
-            volume != NULL ? verify_volume(o, volume)
-                           : client_fail(o->client, CLIENT_FAILED,
-                                         "%s is neither a volume nor a service with volumes", name);
+        const int code = volume != NULL ? verify_volume(o, volume) : reject_unknown_name(o, name);
         failures += code != CLIENT_OK;
     }
     return failures == 0 ? CLIENT_OK

@@ -15,7 +15,7 @@
     }
 #define VERB_ACTION(...) CLI_ACTION_RUN_BY(backups_run_action, __VA_ARGS__)
 
-/* With --json, prints the results that `body` has collected instead of its report. */
+/* With --json, prints the results that `body` has collected. Its report goes to standard error. */
 static int run_with_results(struct offsite_command_context *o,
                             int (*body)(struct offsite_command_context *o))
 {
@@ -24,6 +24,7 @@ static int run_with_results(struct offsite_command_context *o,
     }
     o->results = offsite_keep_json_until_exit(o, json_array());
     const int output = offsite_mute_output();
+    (void)dup2(STDERR_FILENO, STDOUT_FILENO);
     const int code = body(o);
     offsite_unmute_output(output);
     CLIENT_TRY(client_print_json(o->client, o->results));

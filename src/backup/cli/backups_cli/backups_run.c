@@ -136,6 +136,7 @@ static int run_on_member(const struct cli_work *work, const json_t *member, cons
     if (opened != CLIENT_OK) {
         return is_node_at_fault ? BACKUPS_NO_RESTIC_EXIT : opened;
     }
+    client_flush_notes(); /* the node prints the verb's own error */
     const int code = relay_until_exit(work, tunnel_client_fd(tunnel));
     if (code < 0) {
         (void)tunnel_client_finish(tunnel);

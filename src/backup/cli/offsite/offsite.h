@@ -220,6 +220,8 @@ int offsite_wait_with_progress(const struct offsite_command_context *o,
                                const struct offsite_child_process_spec *child, pid_t pid);
 int offsite_run_child(const struct offsite_command_context *o,
                       const struct offsite_child_process_spec *child);
+/* Takes `row` for the output of --json. It replaces an earlier row with the same value of `key`. */
+void offsite_put_result(struct offsite_command_context *o, const char *key, json_t *row);
 /* Discards standard output until the result is passed to offsite_unmute_output. */
 int offsite_mute_output(void);
 void offsite_unmute_output(int saved);

@@ -621,8 +621,8 @@ static void add_result(struct backup_run *run, const char *id)
                         : run->failed[0] != '\0' ? "incomplete"
                                                  : "complete";
     const char *where = offsite_is_cluster_location(o) ? offsite_where(o) : "off-site";
-    (void)json_array_append_new(o->results,
-                                json_pack("{ss ss ss}", "id", id, "state", state, "where", where));
+    offsite_put_result(o, "where",
+                       json_pack("{ss ss ss}", "id", id, "state", state, "where", where));
 }
 
 static int take_backup(struct backup_run *run)

@@ -284,6 +284,17 @@ int offsite_run_child(const struct offsite_command_context *o,
     return offsite_wait_with_progress(o, child, offsite_spawn_child(o, child));
 }
 
+void offsite_put_result(struct offsite_command_context *o, const char *key, json_t *row)
+{
+    for (size_t i = 0; i < json_array_size(o->results); i++) {
+        if (strcmp(client_text(json_array_get(o->results, i), key), client_text(row, key)) == 0) {
+            (void)json_array_set_new(o->results, i, row);
+            return;
+        }
+    }
+    (void)json_array_append_new(o->results, row);
+}
+
 int offsite_mute_output(void)
 {
     const int saved = fcntl(STDOUT_FILENO, F_DUPFD_CLOEXEC, 0);

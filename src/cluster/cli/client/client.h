@@ -169,8 +169,9 @@ int client_next(int code, const char *format, ...) __attribute__((format(printf,
 /* If the process fails, prints what it has written to the stream `stderr` as a JSON object. That
  * stream is delayed from now on, so a prompt must be written to the descriptor. */
 void client_print_errors_as_json(const char *command);
-/* Prints the text that is held back. While suspended, errors go straight to the descriptor, so that
- * the caller can redirect and read them. */
+/* Prints the text that is held back unchanged, so that it does not become part of a later error. */
+void client_flush_notes(void);
+/* While suspended, errors go straight to the descriptor, so that the caller can redirect them. */
 void client_suspend_json_errors(bool is_suspended);
 /* A forked child that runs a part of the command calls these two, first and last, so that its
  * errors have the same form as the parent's. */

@@ -180,14 +180,20 @@ void client_exit_child(int code)
     _exit(code);
 }
 
-void client_suspend_json_errors(bool is_suspended)
+void client_flush_notes(void)
 {
     (void)pthread_mutex_lock(&held.lock);
     if (held.text.len > 0 && !held.is_printed) {
         print_text(buf_bytes(&held.text));
     }
-    held.is_suspended = is_suspended;
+    buf_clear(&held.text);
     (void)pthread_mutex_unlock(&held.lock);
+}
+
+void client_suspend_json_errors(bool is_suspended)
+{
+    client_flush_notes();
+    held.is_suspended = is_suspended;
 }
 
 void client_set_error_reason(const char *code)

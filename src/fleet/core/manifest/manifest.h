@@ -435,7 +435,7 @@ struct manifest {
     bool isolated; /* true if the project shares only what is offered (ADR 0177) */
     /* the end of `project`, if the CLI has derived the project from another one; otherwise empty */
     struct bytes environment;
-    struct shape_list offer; /* what other projects may use; see manifest_offers */
+    struct shape_list offer; /* what other projects may use; see manifest_parse_offer */
     struct bytes sidecar_of; /* the service whose network the instances share */
     bool sidecar_waits;      /* true if a sidecar starts once that service passes its probe */
     /* set by the node if the deployer may not register the name; not part of a release's hash */
