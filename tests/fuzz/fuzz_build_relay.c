@@ -105,6 +105,7 @@ static void check_forwarded(struct bytes input, size_t key_at)
 /* The input arrives in two pieces, the first of `split` bytes. */
 static void relay_input(struct bytes input, size_t split, bool is_canceled)
 {
+    static uint8_t received[2 * INPUT_MAX];
     const struct bytes head = bytes_of(input.data, offset_of(input, "\r\n\r\n"));
     const size_t field_at = offset_of(head, "\r\n" FIELD ": " KEY);
     const bool has_key = head.len < input.len && field_at < head.len;
@@ -119,7 +120,8 @@ static void relay_input(struct bytes input, size_t split, bool is_canceled)
     CHECK(send(pair[0], input.data + split, input.len - split, 0) >= 0);
     CHECK(shutdown(pair[0], SHUT_WR) == 0);
 
-    const int connection = build_relay_open_api_connection(&relay, pair[1]);
+    const int connection =
+        build_relay_open_api_connection(&relay, pair[1], received, sizeof(received));
 
     CHECK(recv(pair[0], &(char){0}, 1, MSG_DONTWAIT) < 0);
     CHECK(has_key || (node.count == 0 && connection < 0));

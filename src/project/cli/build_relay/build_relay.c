@@ -229,14 +229,14 @@ static bool begin_deployment(struct build_relay *relay)
     return relay->is_submitted;
 }
 
-int build_relay_open_api_connection(struct build_relay *relay, int client)
+int build_relay_open_api_connection(struct build_relay *relay, int client, uint8_t *data,
+                                    size_t size)
 {
-    uint8_t data[PIECE_BYTES] = {0};
     struct bytes request = {data, 0};
     char header[PUSH_HOST_MAX];
     const uint8_t *end = NULL;
     while ((end = find_text(request, "\r\n\r\n")) == NULL) {
-        const ssize_t len = recv(client, data + request.len, sizeof(data) - request.len, 0);
+        const ssize_t len = recv(client, data + request.len, size - request.len, 0);
         if (len <= 0) {
             return -1;
         }
@@ -278,9 +278,10 @@ static void serve_connection(struct relayed *c)
     if (net_local_addr(c->fd, &to) != ERR_OK) {
         return;
     }
-    const int outside = net_addr_port(&to) == SANDBOX_API_PORT && net_addr_is_loopback(&to)
-                            ? build_relay_open_api_connection(c->relay, c->fd)
-                            : open_outside_connection(c->relay, &to);
+    const int outside =
+        net_addr_port(&to) == SANDBOX_API_PORT && net_addr_is_loopback(&to)
+            ? build_relay_open_api_connection(c->relay, c->fd, c->data, sizeof(c->data))
+            : open_outside_connection(c->relay, &to);
     if (outside >= 0) {
         copy_streams(c, outside);
         (void)close(outside);

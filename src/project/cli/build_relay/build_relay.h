@@ -29,10 +29,11 @@ struct build_relay {
 };
 
 bool build_relay_start(struct build_relay *relay);
-/* Reads a request's head from `client`, and sends what it has read to the node. Returns that
- * connection, which the caller closes, or -1. Only the first request gets the token, because the
- * CLI sends one request on each connection. */
-int build_relay_open_api_connection(struct build_relay *relay, int client);
+/* Reads a request's head from `client` into `data`, and sends what it has read to the node. Returns
+ * that connection, which the caller closes, or -1. Only the first request gets the token, because
+ * the CLI sends one request on each connection. */
+int build_relay_open_api_connection(struct build_relay *relay, int client, uint8_t *data,
+                                    size_t size);
 /* Appends a struct build_destination for each IPv4 address of `host`. */
 void build_relay_resolve(const char *host, uint16_t port, struct buf *to);
 /* Likewise, for the addresses of this machine. Returns false if they cannot be listed. */
