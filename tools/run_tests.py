@@ -303,8 +303,8 @@ def run_suite(step, tests, seed, limit_s=None):
                *selection(step, tests, may_be_cut)]
     if not may_be_cut:
         command.append("--no-rebuild")
-    if suite == "unit" or build.profile == "tsan":
-        command += ["--timeout-multiplier", "3"]  # their limits are those of a program that runs alone
+    if suite == "unit" or build.profile == "tsan" or (suite, build.profile) == ("wire", "dev"):
+        command += ["--timeout-multiplier", "3"]  # their limits are those of a program that runs alone, without sanitizers
     if build.profile == "tsan":
         # gcc 12's TSan does not know the address layout of kernels with more random bits.
         if subprocess.run(["setarch", "-R", "true"], capture_output=True).returncode == 0:
