@@ -69,7 +69,7 @@ SIM = Step(DEV, "sim", 90)
 EXPLORE = Step(RELEASE, "explore", 40)
 FIXED_SEEDS = dataclasses.replace(SIM, budget_s=45, without="*_random")
 SANITIZED_WIRE = Step(DEV, "wire", 800, per_core=4, leaves_idle_time=True)
-THREAD_CHECKED_WIRE = Step(TSAN, "wire", 2400, per_core=2, leaves_idle_time=True)
+THREAD_CHECKED_WIRE = Step(TSAN, "wire", 3600, per_core=2, leaves_idle_time=True)
 INSTRUCTIONS = Step(RELEASE, "instructions", 60, leaves_idle_time=True)
 CHAOS = Step(RELEASE, "chaos", 660, leaves_idle_time=True)
 FUZZ_SMOKE = Step(FUZZ, "fuzz-smoke", 110)
@@ -90,11 +90,11 @@ SUBSYSTEM = Plan(budget_s=3 * 60, steps=[
     UNIT,
     FIXED_SEEDS,
 ])
-ALL = Plan(budget_s=75 * 60, builds_everything=True, runs_every_test=True, steps=[
+ALL = Plan(budget_s=180 * 60, builds_everything=True, runs_every_test=True, steps=[
     GATE,
     UNIT,
     SIM,
-    SANITIZED_WIRE,
+    dataclasses.replace(SANITIZED_WIRE, budget_s=4800, per_core=3),  # the heaviest programs start together, and would starve each other
     Step(RELEASE, "wire", 30, leaves_idle_time=True, tag="unsanitized"),
     EXPLORE,
     INSTRUCTIONS,

@@ -84,7 +84,7 @@ def simulate(folder: str) -> list[str]:
 
 
 SUITES = [
-    Entry("all", 150, "Run every test of ./test with every sanitizer", ["./test --all"], [ROOT, DEBIAN, NPM, MICROMAMBA], ""),
+    Entry("all", 200, "Run every test of ./test with every sanitizer", ["./test --all"], [ROOT, DEBIAN, NPM, MICROMAMBA], ""),
     Entry("released", 25, "Build every released version, and run the tests that need one",
           ["PYTHONPATH=tests/lib python3 -B -c 'import released; [released.build_once(version) for version in released.COMMITS]'",
            "meson test -C build --suite released --print-errorlogs"], [ROOT]),
