@@ -76,7 +76,9 @@ def static(name: str, *targets: str, **keys: Any) -> dict[str, Any]:
 
 def result(query: str, node: int = 1) -> list[Any]:
     target = "/prometheus/api/v1/query?" + urllib.parse.urlencode({"query": query})
-    return rig.until_accepted(query, lambda: rig.ask(CLUSTER.nodes[node].http, "GET", target), rig.server_error).json()["data"]["result"]
+    # With a sanitizer on a busy machine, a query over 30,000 series outlasts the usual timeout, and would start again each time.
+    response = rig.until_accepted(query, lambda: rig.ask(CLUSTER.nodes[node].http, "GET", target, timeout_s=LIMIT_S), rig.server_error)
+    return list(response.json()["data"]["result"])
 
 
 def becomes(query: str, wanted: list[float]) -> None:
