@@ -201,8 +201,9 @@ static const uint8_t *find_text(struct bytes text, const char *part)
 static bool is_submission(struct bytes request)
 {
     const struct bytes line = bytes_of(request.data, bytes_find(request, '\n'));
+    const struct bytes query = bytes_from(line, bytes_find(line, '?'));
     return bytes_has_prefix(line, BYTES_LITERAL("POST /v1/fleet/projects/")) &&
-           find_text(line, "/deployments?") != NULL && find_text(line, "&dry-run") == NULL;
+           find_text(line, "/deployments?") != NULL && find_text(query, "&dry-run") == NULL;
 }
 
 /* Records that the deployment begins, which the cluster refuses after a cancellation. The session
