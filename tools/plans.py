@@ -106,7 +106,7 @@ ALL = Plan(budget_s=180 * 60, builds_everything=True, runs_every_test=True, step
 QUICK = Plan(budget_s=DEFAULT.budget_s, steps=[GATE, UNIT])
 PACKAGED_WIRE = Plan(budget_s=25 * 60, steps=[Step(PACKAGE, "wire", 1300, per_core=4)])
 WIRE_SHARES = 8  # as in tests/wire/meson.build
-LINTED_COMMIT = "b22cbe39ea650b0824c1d62caff0284cc9397e21"  # CI's clang-tidy has accepted its files; move it forward when the lint gate becomes slow
+LINTED_COMMIT = "92ee69c0b492797b1947b004121c980f16b8c985"  # CI's clang-tidy has accepted its files; move it forward when the lint gate becomes slow
 
 
 def ci_plan(seed: int) -> Plan:
