@@ -43,6 +43,7 @@
 #include "disk/claims.h"
 #include "disk/identity.h"
 #include "engine/engine.h"
+#include "group/group.h"
 #include "heap/heap.h"
 #include "kv/kv.h"
 #include "linear.h"
@@ -547,6 +548,8 @@ struct sim_node {
     /* What group 1's leader had when it was asked: before this node follows the table at all, and
      * before it founds the group at this place. 0: it was not. */
     raft_index told[SIM_GROUPS_MAX];
+    struct group late_row; /* a row that the node acts on only at `late_until`; id 0: none */
+    clk_ns late_until;
     uint32_t asks;               /* commands for the table that are not answered yet */
     bool serves[SIM_GROUPS_MAX]; /* at the end */
     clk_ns wake;

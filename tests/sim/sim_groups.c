@@ -27,7 +27,8 @@ enum {
     GROUPS_AT_FIRST = 3,
     REPLICAS = 3,
     STEPS_MAX = 8,
-    IDS_KEPT = 8 /* places left for groups that several leaders make at once */
+    LATE_PERCENT = 30, /* of the rows that take a replica away are acted on late */
+    IDS_KEPT = 8       /* places left for groups that several leaders make at once */
 };
 
 #define LOOK_EVERY CLK_MS(100)
@@ -266,6 +267,33 @@ static void go(struct sim_node *node, uint32_t g, bool for_ever)
     sim_node_touch(node);
 }
 
+/* Models a table that is behind just when the node has left a group, while an operator moves the
+ * replica back. Faults alone seldom leave the time for both moves. Returns whether it does so. */
+static bool falls_behind(struct sim_node *node, const struct group *row)
+{
+    struct sim *sim = node->sim;
+    if (sim->phase != SIM_CHAOS || node->late_row.id != 0 || !sim_chance(sim, LATE_PERCENT)) {
+        return false;
+    }
+    node->late_row = *row;
+    node->late_until = sim->now + sim_between(sim, LOOK_EVERY, CLK_S(2));
+    struct group_wish back = {
+        .group = row->id, .from = row->replicas[row->replica_count - 1], .to = node->id};
+    buf_clear(&sim->body);
+    enum err err = group_wish_encode(&back, &sim->body);
+    CHECK(err == ERR_OK);
+    propose(node, GROUP_CMD_WISH);
+    return true;
+}
+
+static void leave(struct sim_node *node, const struct group *row)
+{
+    if (may_go(node, row)) {
+        check_no_voter(node, row);
+        go(node, row->id - 1, false);
+    }
+}
+
 static void follow_table(struct sim_node *node, const struct rows *rows)
 {
     if (!is_told(node, 0)) {
@@ -275,16 +303,20 @@ static void follow_table(struct sim_node *node, const struct rows *rows)
         const struct group *row = row_of(rows, g);
         bool wanted = row != NULL && (group_wants(row, node->id) ||
                                       group_role_seen(row, node->id) != RAFT_NOT_A_MEMBER);
-        if (wanted && !has_come(node, row)) {
+        if (node->late_row.id == g + 1) {
+            if (node->sim->now >= node->late_until) {
+                leave(node, &node->late_row);
+                node->late_row.id = 0;
+            }
+        } else if (wanted && !has_come(node, row)) {
             come(node, row);
         } else if (wanted &&
                    group_is_spoilt(row, node->id, &node->active[g], node->seen[g].repairing)) {
             give_up(node, row);
         } else if (!wanted && node->states[g].open && row == NULL) {
             go(node, g, true);
-        } else if (!wanted && node->states[g].open && may_go(node, row)) {
-            check_no_voter(node, row);
-            go(node, g, false);
+        } else if (!wanted && node->states[g].open && !falls_behind(node, row)) {
+            leave(node, row);
         }
     }
 }

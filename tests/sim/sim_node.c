@@ -542,6 +542,7 @@ bool sim_node_start(struct sim_node *node)
     node->wake = sim->now;
     memset(node->stale_floor, 0, sizeof(node->stale_floor));
     memset(node->told, 0, sizeof(node->told));
+    node->late_row.id = 0;
     node->asks = 0;
     for (uint32_t g = 0; g < sim->group_count; g++) {
         if (node->states[g].open) {

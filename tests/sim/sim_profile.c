@@ -221,7 +221,9 @@ size_t sim_profile_by_seed(uint64_t seed)
         VOTES_TURN = 25,
         SESSIONS_TURN = 49,
         LEVELS_TURN = 13,
-        STREAMS_TURN = 38
+        /* Disks become nearly full only with odd seeds, so streams need seeds of both kinds. */
+        EVEN_STREAMS_TURN = 38,
+        ODD_STREAMS_TURN = 89
     };
 
     size_t often = sim_profile_count() - SLOW;
@@ -235,7 +237,8 @@ size_t sim_profile_by_seed(uint64_t seed)
     if (seed % RARE_TURNS == LEVELS_TURN) {
         return sim_profile_count() - 4;
     }
-    if (seed % RARE_TURNS == STREAMS_TURN) {
+    uint64_t streams_turn = seed % (2 * (uint64_t)RARE_TURNS);
+    if (streams_turn == EVEN_STREAMS_TURN || streams_turn == ODD_STREAMS_TURN) {
         return sim_profile_count() - 1;
     }
     return turn % 12 == 0 && turn > 0 ? often + turn / 12 - 1 : seed % often;
