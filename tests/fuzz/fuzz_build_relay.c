@@ -5,7 +5,7 @@
  *   1. Nothing reaches the node unless the first head has the key.
  *   2. The relay replaces one key in that head with the token, and changes nothing else.
  *   3. If the node accepts the head, the token is in its token field. The sandbox gets no byte.
- *   4. A submission of the CLI passes only once it is recorded. A dry run always passes. */
+ *   4. The CLI's submission or release passes only once it is recorded. A dry run always passes. */
 #include "build_relay/build_relay.h"
 #include "bytes/buf_local.h"
 #include "http1/http1_head.h"
@@ -77,6 +77,13 @@ static bool is_submission(struct bytes input, const char *query)
            bytes_eq_str(http1_span_bytes(head.query, input.data), query);
 }
 
+static bool is_release(struct bytes input, const char *query)
+{
+    const struct bytes start = BYTES_LITERAL("POST /v1/fleet/deploy?");
+    return bytes_has_prefix(input, start) &&
+           bytes_has_prefix(bytes_from(input, start.len), bytes_of_str(query));
+}
+
 static void check_token_field(struct bytes sent, size_t token_at)
 {
     struct http1_head head;
@@ -126,9 +133,11 @@ static void relay_input(struct bytes input, size_t split, bool is_canceled)
     CHECK(recv(pair[0], &(char){0}, 1, MSG_DONTWAIT) < 0);
     CHECK(has_key || (node.count == 0 && connection < 0));
     CHECK(!is_canceled || !relay.is_submitted);
-    if (has_key && (is_submission(input, "zstd=0") || is_submission(input, "zstd=1"))) {
+    if (has_key && (is_submission(input, "zstd=0") || is_submission(input, "zstd=1") ||
+                    is_release(input, "force=0 HTTP/1.1\r\n"))) {
         CHECK(is_canceled ? connection < 0 : relay.is_submitted);
-    } else if (has_key && is_submission(input, "zstd=0&dry-run")) {
+    } else if (has_key &&
+               (is_submission(input, "zstd=0&dry-run") || is_release(input, "force=0&dry-run"))) {
         CHECK(connection >= 0 && node.count == 1);
     }
     if (connection >= 0) {

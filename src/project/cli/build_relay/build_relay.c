@@ -197,13 +197,16 @@ static const uint8_t *find_text(struct bytes text, const char *part)
     return memmem(text.data, text.len, part, strlen(part));
 }
 
-/* The CLI puts the flag after another parameter. A project's name may contain "dry-run" too. */
+/* A large file without an edition is deployed without a record, so a release counts too. Only the
+ * query is searched for the flag, because a project's name may contain "dry-run". */
 static bool is_submission(struct bytes request)
 {
     const struct bytes line = bytes_of(request.data, bytes_find(request, '\n'));
     const struct bytes query = bytes_from(line, bytes_find(line, '?'));
-    return bytes_has_prefix(line, BYTES_LITERAL("POST /v1/fleet/projects/")) &&
-           find_text(line, "/deployments?") != NULL && find_text(query, "&dry-run") == NULL;
+    const bool is_record = bytes_has_prefix(line, BYTES_LITERAL("POST /v1/fleet/projects/")) &&
+                           find_text(line, "/deployments?") != NULL;
+    const bool is_release = bytes_has_prefix(line, BYTES_LITERAL("POST /v1/fleet/deploy?"));
+    return (is_record || is_release) && find_text(query, "dry-run") == NULL;
 }
 
 /* Records that the deployment begins, which the cluster refuses after a cancellation. The session
