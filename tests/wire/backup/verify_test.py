@@ -38,6 +38,10 @@ case "$*" in *' verified')
 esac
 exec /usr/bin/restic "$@"
 """
+FAIL_TO_MARK = """#!/bin/sh
+case "$*" in *' verified') exit 1; esac
+exec /usr/bin/restic "$@"
+"""
 story = contextlib.ExitStack()
 sites: list[Site] = []
 
@@ -104,6 +108,14 @@ def lack_of_space_means_not_verified() -> None:
     check(verification_of(site, "notes")["result"] == "not_verified", verification_of(site, "notes"))
 
 
+def a_backup_whose_result_cannot_be_stored_is_not_verified() -> None:
+    site = sites[0]
+    site.sh("mkdir -p ../bin && cat >../bin/restic && chmod +x ../bin/restic", given=FAIL_TO_MARK)
+    rows = json.loads(site.sh(f"PATH=/var/lib/bin:$PATH flotilla backups verify notes --json --key {KEY} 2>/dev/null", 1))
+    check([row["result"] for row in rows] == ["not_verified"], rows)
+    check(site.sh("flotilla backups verify --json --env staging 2>/dev/null", 2) == "", "a usage error prints results")
+
+
 def a_backup_that_expires_during_its_verification_gives_way_to_the_newest() -> None:
     site = sites[0]
     site.sh("mkdir -p ../bin && cat >../bin/restic && chmod +x ../bin/restic", given=BACK_UP_BEFORE_MARK)
@@ -133,5 +145,6 @@ def run_story(cases: list[Callable[[], str | None]]) -> int:
 
 if __name__ == "__main__":
     sys.exit(run_story([a_dump_is_loaded_beside_the_real_database_and_fails_with_its_own_error, lack_of_space_means_not_verified,
+                        a_backup_whose_result_cannot_be_stored_is_not_verified,
                         a_backup_that_expires_during_its_verification_gives_way_to_the_newest,
                         a_corrupt_sqlite_file_fails_and_the_backup_that_passed_is_kept]))

@@ -251,12 +251,20 @@ static enum verification_result verify_archive(struct offsite_command_context *o
     return result;
 }
 
+static void report_result(struct verification *v, enum verification_result result,
+                          const char *reason)
+{
+    static const char *const PRINTED[] = {"passed", "not verified", "failed"};
+    offsite_print("volume %s: %s%s%s", v->name, PRINTED[result], reason[0] != '\0' ? ": " : "",
+                  reason);
+    add_result(&v->o, v->name, v->id, result, reason);
+}
+
 /* Retention keeps a backup only once it has its mark. If newer backups have displaced it before
  * that, nothing is recorded, and `*ret_has_expired` is set. */
 static int verify_one_backup(struct offsite_command_context *o, const json_t *volume,
                              bool *ret_has_expired)
 {
-    static const char *const PRINTED[] = {"passed", "not verified", "failed"};
     struct verification v = {.o = *o,
                              .volume = volume,
                              .name = client_text(volume, "name"),
@@ -277,14 +285,16 @@ static int verify_one_backup(struct offsite_command_context *o, const json_t *vo
         result = verify_archive(o, volume, &reason);
         code = result == VERIFICATION_PASSED ? CLIENT_OK : CLIENT_FAILED;
     }
-    offsite_print("volume %s: %s%s%s", v.name, PRINTED[result], reason[0] != '\0' ? ": " : "",
-                  reason);
-    add_result(o, v.name, v.id, result, reason);
+    /* Nothing is recorded, so that the scheduler tries this backup again. */
+    if (result == VERIFICATION_PASSED && !is_marked) {
+        report_result(&v, VERIFICATION_NOT_VERIFIED, "the repository could not store the result");
+        return CLIENT_FAILED;
+    }
+    report_result(&v, result, reason);
     const json_t *last = json_object_get(json_object_get(volume, "backup"), "verification");
     const bool is_skipped = result == VERIFICATION_NOT_VERIFIED;
-    /* Only a newer backup that passes ends the alert. A backup without a mark is tried again. */
+    /* Only a newer backup that passes ends the alert. */
     if (o->options->backup == NULL && o->options->cluster == NULL &&
-        (result != VERIFICATION_PASSED || code == CLIENT_OK) &&
         !(is_skipped && cli_fleet_field_is(last, "result", "failed"))) {
         const char *time = is_skipped && cli_fleet_field_is(last, "result", RECORDED[result])
                                ? client_text(last, "time")

@@ -27,7 +27,9 @@ static int run_with_results(struct offsite_command_context *o,
     (void)dup2(STDERR_FILENO, STDOUT_FILENO);
     const int code = body(o);
     offsite_unmute_output(output);
-    CLIENT_TRY(client_print_json(o->client, o->results));
+    if (code == CLIENT_OK || json_array_size(o->results) > 0) {
+        CLIENT_TRY(client_print_json(o->client, o->results));
+    }
     return code;
 }
 
