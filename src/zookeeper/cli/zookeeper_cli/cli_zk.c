@@ -164,7 +164,8 @@ static int read_token(struct cli_zk *zk, const char **ret_token)
 static void warn_of_unused_address(const struct cli_zk *zk)
 {
     const char *address = getenv("FLOTILLA_ADDR");
-    if (address != NULL && address[0] != '\0' && strcmp(address, CLIENT_ADDR_DEFAULT) != 0) {
+    if (address != NULL && address[0] != '\0' && strcmp(address, CLIENT_ADDR_DEFAULT) != 0 &&
+        strcmp(address, "localhost:" CLIENT_PORT_DEFAULT) != 0) {
         (void)client_fail(&zk->work.client, CLIENT_OK,
                           "warning: this command uses " KEEPER_DEFAULT ", not FLOTILLA_ADDR; "
                           "set FLOTILLA_ZOOKEEPER or pass --zookeeper to choose the servers");
