@@ -37,10 +37,10 @@ def instance_pids() -> list[int]:
 def check_notes_of_feature_version_4() -> None:
     notes = " ".join(site.flotilla("cluster", "upgrade", "--dry-run").split())
     has(notes, "at feature version 4", "run flotilla cluster up --encrypt", "only with --keep", "nothing was changed")
-    for text in ("backups schedule", "guard_lifted", "--metrics-disk", "`", "]("):  # no volumes, no guards, no older version, no Markdown
+    for text in ("schedules no backups", "guard_lifted", "--metrics-disk", "`", "]("):  # no volumes, no guards, no older version, no Markdown
         check(text not in notes, notes)
     # Without the context's token, the command cannot tell what the cluster uses.
-    has(" ".join(site.flotilla("cluster", "upgrade", "--dry-run", "root@m1").split()), "backups schedule", "guard_lifted")
+    has(" ".join(site.flotilla("cluster", "upgrade", "--dry-run", "root@m1").split()), "schedules no backups", "guard_lifted")
 
 
 def services_keep_running_and_only_their_shims_stay_old() -> None:
