@@ -80,14 +80,6 @@ static enum err finish(const char *path, int cause, struct file_options options,
     return ERR_OK;
 }
 
-enum err file_create(const char *path, struct bytes contents, struct file_options options,
-                     struct err_note *note)
-{
-    const int fd = open_new_file(path, options);
-    return finish(path, fd < 0 ? errno : write_new_file(fd, path, contents, options), options,
-                  note);
-}
-
 static bool is_temporary_name(const char *name, const char *of)
 {
     const size_t len = strlen(of);
@@ -149,8 +141,21 @@ static int open_temporary_file(const char *path, struct file_options options,
     }
 }
 
-enum err file_replace(const char *path, struct bytes contents, struct file_options options,
-                      struct err_note *note)
+/* Like rename, but fails with EEXIST if `to` exists. On a file system without hard links, a file
+ * that has appeared since file_create looked for it is replaced. */
+static int rename_unless_taken(const char *from, const char *to)
+{
+    if (link(from, to) != 0) {
+        return errno == EEXIST ? -1 : rename(from, to);
+    }
+    (void)unlink(from);
+    return 0;
+}
+
+static enum err write_and_publish(const char *path, struct bytes contents,
+                                  struct file_options options,
+                                  int (*publish)(const char *from, const char *to),
+                                  struct err_note *note)
 {
     char temporary[PATH_MAX];
     remove_abandoned_files(path);
@@ -160,7 +165,7 @@ enum err file_replace(const char *path, struct bytes contents, struct file_optio
     }
     const int fd = fcntl(lock, F_DUPFD_CLOEXEC, 0);
     int cause = fd < 0 ? errno : write_new_file(fd, temporary, contents, options);
-    if (cause == 0 && rename(temporary, path) != 0) {
+    if (cause == 0 && publish(temporary, path) != 0) {
         cause = errno;
     }
     if (cause != 0) {
@@ -168,4 +173,19 @@ enum err file_replace(const char *path, struct bytes contents, struct file_optio
     }
     (void)close(lock);
     return finish(path, cause, options, note);
+}
+
+enum err file_replace(const char *path, struct bytes contents, struct file_options options,
+                      struct err_note *note)
+{
+    return write_and_publish(path, contents, options, rename, note);
+}
+
+enum err file_create(const char *path, struct bytes contents, struct file_options options,
+                     struct err_note *note)
+{
+    struct stat status;
+    return lstat(path, &status) == 0
+               ? finish(path, EEXIST, options, note)
+               : write_and_publish(path, contents, options, rename_unless_taken, note);
 }

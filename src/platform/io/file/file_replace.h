@@ -31,7 +31,7 @@ struct file_options {
  * temporary file of a killed process is removed by the next call for the same path. */
 ERR_CHECKED enum err file_replace(const char *path, struct bytes contents,
                                   struct file_options options, struct err_note *note);
-/* Like file_replace, but returns ERR_EXISTS if `path` exists. A reader may see a partial file. */
+/* Like file_replace, but returns ERR_EXISTS if `path` exists. */
 ERR_CHECKED enum err file_create(const char *path, struct bytes contents,
                                  struct file_options options, struct err_note *note);
 

@@ -19,6 +19,7 @@ static struct err_note note;
 /* One letter for each call of fsync: f for a file, d for a directory. */
 static char syncs[8];
 static bool fails_sync;
+static bool has_rival; /* another writer creates "other" during the next fsync */
 
 int __wrap_fsync(int fd);
 
@@ -27,6 +28,10 @@ int __wrap_fsync(int fd)
     struct stat status;
     assert_int_equal(fstat(fd, &status), 0);
     syncs[strlen(syncs)] = S_ISDIR(status.st_mode) ? 'd' : 'f';
+    if (has_rival) {
+        has_rival = false;
+        OK(file_create("other", OLD, (struct file_options){FILE_NOT_SYNCED, 0666, NULL}, &note));
+    }
     errno = ENOSPC;
     return fails_sync ? -1 : 0;
 }
@@ -108,6 +113,14 @@ static void the_next_writer_removes_the_file_of_a_killed_one(void **state)
     }
 }
 
+static void a_new_file_appears_only_when_it_is_complete_and_replaces_no_rival(void **state)
+{
+    (void)state;
+    has_rival = true;
+    assert_int_equal(file_create("other", NEW, FILE_PRIVATE_SYNCED, &note), ERR_EXISTS);
+    assert_file("other", OLD, 0644);
+}
+
 static void a_link_is_never_followed(void **state)
 {
     (void)state;
@@ -135,6 +148,7 @@ int main(void)
         TEST(durability_decides_whether_file_and_directory_are_synced),
         TEST(a_failure_keeps_the_old_file_and_leaves_no_other),
         TEST(the_next_writer_removes_the_file_of_a_killed_one),
+        TEST(a_new_file_appears_only_when_it_is_complete_and_replaces_no_rival),
         TEST(a_link_is_never_followed),
         TEST(owner_and_mode_can_be_copied),
     };
