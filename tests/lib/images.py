@@ -196,6 +196,7 @@ def upload(node, image):
     headers = {"X-Flotilla-Key": (node.directory / "fleet.key").read_text().split()[0]}
     for blob in image.blobs:
         if rig.ask(node.http, "POST", f"/v1/fleet/artifacts/{blob}", None, headers).status != 200:
-            answer = rig.ask(node.http, "PUT", f"/v1/fleet/artifacts/{blob}", (image.directory / "blobs/sha256" / blob).read_bytes(), headers)
+            answer = rig.ask(node.http, "PUT", f"/v1/fleet/artifacts/{blob}", (image.directory / "blobs/sha256" / blob).read_bytes(), headers,
+                             rig.ANSWER_S * rig.SLOWDOWN)
             rig.check(answer.status == 200, f"uploading {blob}: {answer.status} {answer.text()}")
     return {"image": image.reference, "image_blobs": image.blobs}
