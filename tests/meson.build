@@ -28,6 +28,8 @@ test('sim_logs_fixed', sim_logs_exe, args: ['--seeds', '18'], suite: ['sim', 'te
 test('sim_logs_step_in_pause', sim_logs_exe, args: ['--seeds', '1', '--from', '1000005'], suite: ['sim', 'telemetry'])
 test('sim_logs_random', sim_logs_exe, args: ['--seeds', '27', '--from', 'random'], suite: ['sim', 'telemetry'], timeout: 300)
 test('sim_fleet_fixed', sim_fleet_exe, args: ['--seeds', '960'], suite: ['sim', 'fleet'], timeout: 300)
+# A release command starts just before its withdrawal is committed.
+test('sim_fleet_command_withdrawn', sim_fleet_exe, args: ['--seed', '1648'], suite: ['sim', 'fleet'])
 test('sim_fleet_random', sim_fleet_exe, args: ['--seeds', '40', '--from', 'random'], suite: ['sim', 'fleet'], timeout: 300)
 # Small bounds, each explored to its end; the audit shows that the states taken for equal are.
 test('explore_quick', explore_exe, args: ['--quick', '--audit'], suite: ['explore', 'raft'], timeout: 120)
