@@ -319,6 +319,15 @@ void inject_random_event(struct fleet_simulation *w)
     }
 }
 
+void inject_fault_after_entry(struct fleet_simulation *w)
+{
+    if (w->has_revoked_lease && w->is_storm && is_fault_enabled(w, FAULT_LEADER) &&
+        with_probability(w, 50)) {
+        change_leader(w);
+    }
+    w->has_revoked_lease = false;
+}
+
 void set_up_simulation(struct fleet_simulation *w)
 {
     static const char *const names[APPS] = {"a", "b", "c"};

@@ -197,6 +197,7 @@ void proc_apply_row(struct fleet_simulation *w, struct sim_service *app,
         w->coverage->adopted += p->row.release != row->instance.release;
         w->coverage->warmed +=
             p->row.desired == FLEET_SERVING && row->instance.desired == FLEET_HIDDEN;
+        w->has_revoked_lease |= p->runs && p->row.revoked_ms == 0 && row->instance.revoked_ms != 0;
         check_desired_state(w, p, &row->instance);
         p->row = row->instance;
     }

@@ -393,6 +393,7 @@ static bool run_next_event(struct fleet_simulation *w, clk_ms until_ms)
         host_sync(w, host);
     } else if (command != NULL) {
         apply_command(w, command);
+        inject_fault_after_entry(w);
     } else {
         evaluate_services(w);
     }

@@ -209,6 +209,7 @@ struct fleet_simulation {
     clk_ms evaluated_ms;
     uint32_t idle_evaluations;
     bool is_planning;
+    bool has_revoked_lease; /* the last entry has ended the lease of a process that still runs */
     struct step_evidence *evidence; /* of the plan that is being made or applied */
 
     struct sim_node hosts[HOSTS];
@@ -261,6 +262,8 @@ void proc_flap(struct fleet_simulation *w, struct sim_instance *proc);
 const struct fault_profile *profile_at(size_t place);
 void set_up_simulation(struct fleet_simulation *w);
 void inject_random_event(struct fleet_simulation *w);
+/* May change the leader if it has just begun to wait for the end of a lease. */
+void inject_fault_after_entry(struct fleet_simulation *w);
 
 /* checks.c */
 void record_available_instances(struct fleet_simulation *w);
