@@ -321,10 +321,16 @@ void inject_random_event(struct fleet_simulation *w)
 
 void inject_fault_after_entry(struct fleet_simulation *w)
 {
+    if (w->lease_ended_on != NULL && w->is_storm && is_fault_enabled(w, FAULT_CUT) &&
+        with_probability(w, 30)) {
+        trace(w, "n%td is cut off", w->lease_ended_on - w->hosts + 1);
+        host_partition(w, w->lease_ended_on);
+    }
     if (w->has_revoked_lease && w->is_storm && is_fault_enabled(w, FAULT_LEADER) &&
-        with_probability(w, 50)) {
+        with_probability(w, 30)) {
         change_leader(w);
     }
+    w->lease_ended_on = NULL;
     w->has_revoked_lease = false;
 }
 

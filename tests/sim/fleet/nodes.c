@@ -198,6 +198,10 @@ void proc_apply_row(struct fleet_simulation *w, struct sim_service *app,
         w->coverage->warmed +=
             p->row.desired == FLEET_SERVING && row->instance.desired == FLEET_HIDDEN;
         w->has_revoked_lease |= p->runs && p->row.revoked_ms == 0 && row->instance.revoked_ms != 0;
+        if (p->runs && needs_lease(p) && p->row.desired != FLEET_GONE &&
+            row->instance.desired == FLEET_GONE) {
+            w->lease_ended_on = host_of(w, p);
+        }
         check_desired_state(w, p, &row->instance);
         p->row = row->instance;
     }

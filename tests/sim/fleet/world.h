@@ -209,8 +209,10 @@ struct fleet_simulation {
     clk_ms evaluated_ms;
     uint32_t idle_evaluations;
     bool is_planning;
-    bool has_revoked_lease; /* the last entry has ended the lease of a process that still runs */
-    struct step_evidence *evidence; /* of the plan that is being made or applied */
+    /* The last entry has, for a process that still runs: */
+    struct sim_node *lease_ended_on; /* ended the renewal of its lease on this node, or NULL */
+    bool has_revoked_lease;          /* begun the wait for the end of its lease */
+    struct step_evidence *evidence;  /* of the plan that is being made or applied */
 
     struct sim_node hosts[HOSTS];
     struct fleet_volume volumes[VOLUMES]; /* as the rows are */
@@ -262,7 +264,7 @@ void proc_flap(struct fleet_simulation *w, struct sim_instance *proc);
 const struct fault_profile *profile_at(size_t place);
 void set_up_simulation(struct fleet_simulation *w);
 void inject_random_event(struct fleet_simulation *w);
-/* May change the leader if it has just begun to wait for the end of a lease. */
+/* May inject a fault at a moment when only a lease keeps two processes apart. */
 void inject_fault_after_entry(struct fleet_simulation *w);
 
 /* checks.c */
