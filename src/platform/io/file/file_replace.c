@@ -146,7 +146,7 @@ static int open_temporary_file(const char *path, struct file_options options,
 static int rename_unless_taken(const char *from, const char *to)
 {
     if (link(from, to) != 0) {
-        return errno == EEXIST ? -1 : rename(from, to);
+        return errno == EPERM || errno == EOPNOTSUPP || errno == ENOSYS ? rename(from, to) : -1;
     }
     (void)unlink(from);
     return 0;
@@ -158,7 +158,6 @@ static enum err write_and_publish(const char *path, struct bytes contents,
                                   struct err_note *note)
 {
     char temporary[PATH_MAX];
-    remove_abandoned_files(path);
     const int lock = open_temporary_file(path, options, temporary);
     if (lock < 0) {
         return finish(path, errno, options, note);
@@ -178,6 +177,7 @@ static enum err write_and_publish(const char *path, struct bytes contents,
 enum err file_replace(const char *path, struct bytes contents, struct file_options options,
                       struct err_note *note)
 {
+    remove_abandoned_files(path);
     return write_and_publish(path, contents, options, rename, note);
 }
 
@@ -185,6 +185,7 @@ enum err file_create(const char *path, struct bytes contents, struct file_option
                      struct err_note *note)
 {
     struct stat status;
+    remove_abandoned_files(path);
     return lstat(path, &status) == 0
                ? finish(path, EEXIST, options, note)
                : write_and_publish(path, contents, options, rename_unless_taken, note);
