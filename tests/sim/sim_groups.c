@@ -268,7 +268,7 @@ static void go(struct sim_node *node, uint32_t g, bool for_ever)
 }
 
 /* Models a table that is behind just when the node has left a group, while an operator moves the
- * replica back. Faults alone seldom leave the time for both moves. Returns whether it does so. */
+ * replica back. Faults alone seldom leave the time for both moves. True if `row` waits. */
 static bool falls_behind(struct sim_node *node, const struct group *row)
 {
     struct sim *sim = node->sim;

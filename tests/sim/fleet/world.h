@@ -209,10 +209,10 @@ struct fleet_simulation {
     clk_ms evaluated_ms;
     uint32_t idle_evaluations;
     bool is_planning;
-    /* The last entry has, for a process that still runs: */
-    struct sim_node *lease_ended_on; /* ended the renewal of its lease on this node, or NULL */
-    bool has_revoked_lease;          /* begun the wait for the end of its lease */
-    struct step_evidence *evidence;  /* of the plan that is being made or applied */
+    /* The node on which the last entry has ended the renewal of a lease in use, or NULL. */
+    struct sim_node *lease_ended_on;
+    bool has_revoked_lease; /* the last entry has begun the wait for the end of a lease in use */
+    struct step_evidence *evidence; /* of the plan that is being made or applied */
 
     struct sim_node hosts[HOSTS];
     struct fleet_volume volumes[VOLUMES]; /* as the rows are */

@@ -285,9 +285,10 @@ static int verify_one_backup(struct offsite_command_context *o, const json_t *vo
         result = verify_archive(o, volume, &reason);
         code = result == VERIFICATION_PASSED ? CLIENT_OK : CLIENT_FAILED;
     }
-    /* Nothing is recorded, so that the scheduler tries this backup again. */
+    /* The volume's status is not updated, so the scheduler verifies this backup again. */
     if (result == VERIFICATION_PASSED && !is_marked) {
-        report_result(&v, VERIFICATION_NOT_VERIFIED, "the repository could not store the result");
+        report_result(&v, VERIFICATION_NOT_VERIFIED,
+                      "the result could not be stored in the repository");
         return CLIENT_FAILED;
     }
     report_result(&v, result, reason);

@@ -56,7 +56,7 @@ static const struct cli_topic TOPIC_SERVICES = {"services", "Service discovery",
 static const struct cli_command IMPORT_COMMANDS[] = {
     {"import eureka", "URL", "Import the instances of a running Eureka server",
      "URL is the defaultZone of the Eureka clients. Give credentials in the URL or in\n"
-     "FLOTILLA_EUREKA_AUTH, as USER:PASSWORD. An imported instance expires like any other, unless its\n"
+     "FLOTILLA_EUREKA_AUTH, as USER:PASSWORD. An imported instance expires after two leases, unless its\n"
      "client switches to Flotilla or --follow renews it. --follow polls every 5 seconds, or more often\n"
      "if leases are short. The source is not modified. See docs/reference/eureka.md.\n",
      "  flotilla import eureka http://eureka1:8761/eureka\n"

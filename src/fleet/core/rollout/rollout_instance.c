@@ -183,7 +183,7 @@ static struct bytes describe_condition(struct rollout_service_evaluation *eval,
         return BYTES_LITERAL("was lost with its node");
     }
     if (instance->row.desired == FLEET_GONE && rollout_command_is_lost(instance)) {
-        return BYTES_LITERAL("was lost, because it started while it was being withdrawn");
+        return BYTES_LITERAL("was lost: it may have started just as it was canceled; deploy again");
     }
     if (rollout_exited_by_own_fault(instance)) {
         return describe_last_exit(eval, instance);
