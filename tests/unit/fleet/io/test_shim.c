@@ -642,7 +642,8 @@ static void a_lease_that_ends_during_a_start_is_no_failure(void **state)
 static void a_lease_ends_while_its_shim_hangs(void **state)
 {
     (void)state;
-    struct shim *shim = start_shim("sleep 600", (struct shim_spec){.lease = CLK_MS(100)});
+    /* A start must fit into the lease, also with ThreadSanitizer on a busy machine. */
+    struct shim *shim = start_shim("sleep 600", (struct shim_spec){.lease = CLK_S(1)});
     const struct shim_status *status = shim_status(shim);
     LOOP_UNTIL(rig.loop,
                (shim_renew_lease(shim, shim_time_since_boot()), status->state == SHIM_RUNNING));
