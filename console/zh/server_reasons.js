@@ -267,6 +267,7 @@ export const condition = {
   'stopped responding': '停止响应',
   'failed its liveness probe (health.live)': '未通过存活探针（health.live）',
   'was lost with its node': '随节点一起失联',
+  'was lost: it may have started just as it was canceled; deploy again': '已失联：它可能恰好在被取消时启动了，请重新部署',
   'was lost': '已失联',
   'could not start': '无法启动',
   'is fetching': '正在下载',
